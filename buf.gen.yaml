@@ -5,6 +5,6 @@ plugins:
     out: gen
     opt:
       - target=ts
-      - import_extension=js
+      - import_extension=ts
       # tsconfig.json asks for syntax that can be erased; a TypeScript enum cannot.
       - erasable_syntax=true

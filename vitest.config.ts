@@ -4,11 +4,11 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { defineConfig, type TestUserConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
-import { capturePath, CAPTURES } from './test/support/conformance.js';
-import { waitingFiles } from './test/support/long-files.js';
-import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
-import { isSample } from './test/support/sample.js';
-import { ShortReporter } from './test/support/short-reporter.js';
+import { capturePath, CAPTURES } from './test/support/conformance.ts';
+import { waitingFiles } from './test/support/long-files.ts';
+import { ExercisedReporter } from './test/support/native/exercised-reporter.ts';
+import { isSample } from './test/support/sample.ts';
+import { ShortReporter } from './test/support/short-reporter.ts';
 
 /** `npm test -- slow` runs these, and `npm test` all others. */
 const SLOW_SUITES = [

@@ -2,10 +2,10 @@
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import autocannon from 'autocannon';
-import { bringUp } from '../src/cli/dev/bring-up.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { verifyLog } from '../src/kms/audit/verify-log.js';
-import { appKeyRequest } from './measure.js';
+import { bringUp } from '../src/cli/dev/bring-up.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { verifyLog } from '../src/kms/audit/verify-log.ts';
+import { appKeyRequest } from './measure.ts';
 
 const CALLERS = 64;
 

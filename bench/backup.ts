@@ -2,12 +2,12 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { segmentNames } from '../src/kms/audit/segment-files.js';
-import { addRecords, tokenRelease } from './long-log.js';
-import { cpuMillis } from './measure.js';
-import { median } from './median.js';
-import { withOneReplica } from './one-replica.js';
-import { costOfNode } from './users/command.js';
+import { segmentNames } from '../src/kms/audit/segment-files.ts';
+import { addRecords, tokenRelease } from './long-log.ts';
+import { cpuMillis } from './measure.ts';
+import { median } from './median.ts';
+import { withOneReplica } from './one-replica.ts';
+import { costOfNode } from './users/command.ts';
 
 const DSTACK = fileURLToPath(new URL('../src/bin/dstack.js', import.meta.url));
 const NEW_RECORDS = 1_000;

@@ -4,13 +4,13 @@ import { closeSync, openSync } from 'node:fs';
 import { createServer, request as forward } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.js';
-import { DevelopmentChain } from '../src/cli/dev/chain/development-chain.js';
-import { startSystemChain } from '../src/cli/dev/chain/system-chain.js';
-import { freePort } from '../src/cli/dev/free-port.js';
-import { createWorkspace, type SystemChain } from '../src/cli/dev/workspace.js';
-import { appKeyRequest, cpuEach, type Target } from './measure.js';
-import { percentile } from './median.js';
+import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.ts';
+import { DevelopmentChain } from '../src/cli/dev/chain/development-chain.ts';
+import { startSystemChain } from '../src/cli/dev/chain/system-chain.ts';
+import { freePort } from '../src/cli/dev/free-port.ts';
+import { createWorkspace, type SystemChain } from '../src/cli/dev/workspace.ts';
+import { appKeyRequest, cpuEach, type Target } from './measure.ts';
+import { percentile } from './median.ts';
 
 const [WARM_UP, ROUNDS, CALLS] = [2, 7, 5000];
 /** As on Base. */

@@ -1,7 +1,7 @@
 // A process of an application whose `/attestation` is flooded. When its input ends, it prints the number of answers.
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { DstackClient } from '../sdk/typescript/src/index.js';
+import { DstackClient } from '../sdk/typescript/src/index.ts';
 
 const VISIT_EVERY_MS = 100;
 

@@ -2,14 +2,14 @@
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { bringUp } from '../src/cli/dev/bring-up.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { type MachineAgent, startContainer } from './machine-agents.js';
-import { IDLE_MS } from './recorded-agent.js';
-import { residentMiB } from './resident-memory.js';
-import { MAX_IDLE_MIB, memory, print } from './rpc/comparisons.js';
-import { http2Load, prpcLoad } from './rpc/loads.js';
-import { alternate, type Load } from './rpc/rounds.js';
+import { bringUp } from '../src/cli/dev/bring-up.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { type MachineAgent, startContainer } from './machine-agents.ts';
+import { IDLE_MS } from './recorded-agent.ts';
+import { residentMiB } from './resident-memory.ts';
+import { MAX_IDLE_MIB, memory, print } from './rpc/comparisons.ts';
+import { http2Load, prpcLoad } from './rpc/loads.ts';
+import { alternate, type Load } from './rpc/rounds.ts';
 
 const MAX_COST = 1.1;
 

@@ -6,16 +6,16 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse } from 'smol-toml';
-import { bringUp, type System } from '../src/cli/dev/bring-up.js';
-import { sparePort } from '../src/cli/dev/free-port.js';
-import { opened } from '../src/cli/dev/responses.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { mergeDocuments } from '../src/lib/config/merge.js';
-import { median } from './median.js';
-import { startRelay } from './policy-relay.js';
-import { print } from './rpc/comparisons.js';
-import { appContext } from './rpc/loads.js';
-import { CHECKOUT, Servers } from './rpc/servers.js';
+import { bringUp, type System } from '../src/cli/dev/bring-up.ts';
+import { sparePort } from '../src/cli/dev/free-port.ts';
+import { opened } from '../src/cli/dev/responses.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { mergeDocuments } from '../src/lib/config/merge.ts';
+import { median } from './median.ts';
+import { startRelay } from './policy-relay.ts';
+import { print } from './rpc/comparisons.ts';
+import { appContext } from './rpc/loads.ts';
+import { CHECKOUT, Servers } from './rpc/servers.ts';
 
 const NAME = 'policy.test';
 /** glibc puts the address first that is most like 127.0.0.1, so `LIVE` comes last beside either of the others. */

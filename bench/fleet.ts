@@ -1,25 +1,25 @@
 import { randomBytes } from 'node:crypto';
-import type { Attestation } from '../src/attestation/evidence/attestation.js';
-import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../src/attestation/wire/strip.js';
-import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
-import { systemRoot } from '../src/cli/dev/bootstrap.js';
-import { proofKeysUnder } from '../src/cli/dev/proof-keys.js';
-import type { Application, Workspace } from '../src/cli/dev/workspace.js';
-import { makeProof } from '../src/lib/crypto/key-proof.js';
-import { randomP256Key } from '../src/lib/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../src/lib/crypto/report-data.js';
-import { developmentCertificate } from '../src/simulator/development-certificate.js';
-import { createDevelopmentTdxPki, type DevelopmentTdxPki, pckExtension } from '../src/simulator/tdx/tdx-pki.js';
-import { seededKey } from '../src/simulator/seeded-keys.js';
-import { firstEvents } from '../src/simulator/tdx/tdx-platform.js';
-import { createDevelopmentQuoter } from '../src/simulator/tdx/tdx-quote.js';
-import { DevelopmentTrustDomain } from '../src/simulator/tdx/trust-domain.js';
-import { loadCertificateAuthority } from '../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../src/lib/x509/pem.js';
-import { issueRaClient } from '../src/lib/x509/profiles.js';
-import { defaultValidity } from '../src/lib/x509/validity.js';
+import type { Attestation } from '../src/attestation/evidence/attestation.ts';
+import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../src/attestation/wire/strip.ts';
+import { osImageHashOf } from '../src/attestation/evidence/vm-config.ts';
+import { systemRoot } from '../src/cli/dev/bootstrap.ts';
+import { proofKeysUnder } from '../src/cli/dev/proof-keys.ts';
+import type { Application, Workspace } from '../src/cli/dev/workspace.ts';
+import { makeProof } from '../src/lib/crypto/key-proof.ts';
+import { randomP256Key } from '../src/lib/crypto/p256.ts';
+import { p256KeyFromPem, p256KeyToPem } from '../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../src/lib/crypto/report-data.ts';
+import { developmentCertificate } from '../src/simulator/development-certificate.ts';
+import { createDevelopmentTdxPki, type DevelopmentTdxPki, pckExtension } from '../src/simulator/tdx/tdx-pki.ts';
+import { seededKey } from '../src/simulator/seeded-keys.ts';
+import { firstEvents } from '../src/simulator/tdx/tdx-platform.ts';
+import { createDevelopmentQuoter } from '../src/simulator/tdx/tdx-quote.ts';
+import { DevelopmentTrustDomain } from '../src/simulator/tdx/trust-domain.ts';
+import { loadCertificateAuthority } from '../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../src/lib/x509/pem.ts';
+import { issueRaClient } from '../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../src/lib/x509/validity.ts';
 
 /** PEM. */
 export interface Pair {

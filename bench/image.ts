@@ -5,10 +5,10 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { percentile } from './median.js';
-import { firstAnswer, IDLE_MS, recordedConfig } from './recorded-agent.js';
-import { residentMiB } from './resident-memory.js';
-import { MAX_IDLE_MIB, memory, print } from './rpc/comparisons.js';
+import { percentile } from './median.ts';
+import { firstAnswer, IDLE_MS, recordedConfig } from './recorded-agent.ts';
+import { residentMiB } from './resident-memory.ts';
+import { MAX_IDLE_MIB, memory, print } from './rpc/comparisons.ts';
 
 const STARTS = 21;
 

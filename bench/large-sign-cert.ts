@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
-import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.js';
-import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { randomP256Key } from '../src/lib/crypto/p256.js';
-import { certificateReportData } from '../src/lib/crypto/report-data.js';
-import { createDevelopmentTdxPki } from '../src/simulator/tdx/tdx-pki.js';
-import { signCsr } from '../src/lib/x509/csr.js';
-import { machine } from './fleet.js';
+import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.ts';
+import { osImageHashOf } from '../src/attestation/evidence/vm-config.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { randomP256Key } from '../src/lib/crypto/p256.ts';
+import { certificateReportData } from '../src/lib/crypto/report-data.ts';
+import { createDevelopmentTdxPki } from '../src/simulator/tdx/tdx-pki.ts';
+import { signCsr } from '../src/lib/x509/csr.ts';
+import { machine } from './fleet.ts';
 
 /** Together just below the limits for evidence: 1,024 events and 512 KiB. */
 const EVENTS = 960;

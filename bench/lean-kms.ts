@@ -3,16 +3,16 @@ import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, writeFileSync }
 import { join } from 'node:path';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { parse } from 'smol-toml';
-import { bringUp, type RunningSystem, writePolicy } from '../src/cli/dev/bring-up.js';
-import type { DstackProcess } from '../src/cli/dev/child.js';
-import { sparePort } from '../src/cli/dev/free-port.js';
-import { tlsClient, unixClient } from '../src/cli/dev/http.js';
-import { answered, ok, opened } from '../src/cli/dev/responses.js';
-import { createWorkspace } from '../src/cli/dev/workspace.js';
-import { mergeDocuments } from '../src/lib/config/merge.js';
-import { startPccs } from './pccs.js';
-import { appContext } from './rpc/loads.js';
-import { CHECKOUT, type Kms, type Servers } from './rpc/servers.js';
+import { bringUp, type RunningSystem, writePolicy } from '../src/cli/dev/bring-up.ts';
+import type { DstackProcess } from '../src/cli/dev/child.ts';
+import { sparePort } from '../src/cli/dev/free-port.ts';
+import { tlsClient, unixClient } from '../src/cli/dev/http.ts';
+import { answered, ok, opened } from '../src/cli/dev/responses.ts';
+import { createWorkspace } from '../src/cli/dev/workspace.ts';
+import { mergeDocuments } from '../src/lib/config/merge.ts';
+import { startPccs } from './pccs.ts';
+import { appContext } from './rpc/loads.ts';
+import { CHECKOUT, type Kms, type Servers } from './rpc/servers.ts';
 
 export interface LeanSite extends Pick<RunningSystem, 'system' | 'stop'> {
   /** The host and port of the policy service. */

@@ -2,13 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { AuditLog } from '../src/kms/audit/audit-log.js';
-import { AuditKeys } from '../src/kms/audit/log-checkpoint.js';
-import { SegmentFiles } from '../src/kms/audit/segment-files.js';
-import { lockIfPossible } from '../src/kms/store/open-key-store.js';
-import { K256Key } from '../src/lib/crypto/sign-message.js';
-import { hex } from '../src/lib/encoding/hex.js';
-import { SILENT } from '../src/lib/log/log.js';
+import { AuditLog } from '../src/kms/audit/audit-log.ts';
+import { AuditKeys } from '../src/kms/audit/log-checkpoint.ts';
+import { SegmentFiles } from '../src/kms/audit/segment-files.ts';
+import { lockIfPossible } from '../src/kms/store/open-key-store.ts';
+import { K256Key } from '../src/lib/crypto/sign-message.ts';
+import { hex } from '../src/lib/encoding/hex.ts';
+import { SILENT } from '../src/lib/log/log.ts';
 
 /** The default of `core.audit.segment_mib`. */
 const SEGMENT_BYTES = 4 * 2 ** 20;

@@ -3,10 +3,10 @@ import { spawn } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
-import { agentUp } from '../src/cli/dev/bring-up.js';
-import { type DstackProcess, supervise } from '../src/cli/dev/child.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { mergeDocuments } from '../src/lib/config/merge.js';
+import { agentUp } from '../src/cli/dev/bring-up.ts';
+import { type DstackProcess, supervise } from '../src/cli/dev/child.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { mergeDocuments } from '../src/lib/config/merge.ts';
 
 type Build = 'agent' | 'agent-container';
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import autocannon from 'autocannon';
-import type { System } from '../src/cli/dev/bring-up.js';
+import type { System } from '../src/cli/dev/bring-up.ts';
 
 /** One load run against one server process. */
 export interface Target {

@@ -1,13 +1,13 @@
 // A fleet of one simulated replica, which `dstack fleet apply` has set up.
 import { globSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { sparePort } from '../src/cli/dev/free-port.js';
-import { practiceFile, replicaTable } from '../src/cli/dev/practice-file.js';
-import { PracticeHost } from '../src/cli/dev/practice-host.js';
-import { createWorkspace } from '../src/cli/dev/workspace.js';
-import { type Machine, readMachines } from '../src/cli/fleet/folder/machines.js';
-import { startPolicyService } from '../src/policy-service/policy-service.js';
-import { costOfNode } from './users/command.js';
+import { sparePort } from '../src/cli/dev/free-port.ts';
+import { practiceFile, replicaTable } from '../src/cli/dev/practice-file.ts';
+import { PracticeHost } from '../src/cli/dev/practice-host.ts';
+import { createWorkspace } from '../src/cli/dev/workspace.ts';
+import { type Machine, readMachines } from '../src/cli/fleet/folder/machines.ts';
+import { startPolicyService } from '../src/policy-service/policy-service.ts';
+import { costOfNode } from './users/command.ts';
 
 /** The exit status of `apply` while the operator has yet to start a machine. */
 const MUST_ACT = 4;

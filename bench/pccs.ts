@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { sparePort } from '../src/cli/dev/free-port.js';
-import { vendorAnswers } from '../src/simulator/vendor-answers.js';
+import { sparePort } from '../src/cli/dev/free-port.ts';
+import { vendorAnswers } from '../src/simulator/vendor-answers.ts';
 
 export interface Pccs {
   readonly url: string;

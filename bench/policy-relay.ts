@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { REQUEST_ID } from '../src/kms/policy/webhook/webhook-calls.js';
+import { REQUEST_ID } from '../src/kms/policy/webhook/webhook-calls.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 

@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { sparePort } from '../src/cli/dev/free-port.js';
+import { sparePort } from '../src/cli/dev/free-port.ts';
 
 /** The server refuses to run as root. */
 export const SERVER_USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null;

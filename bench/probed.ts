@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { percentile } from './median.js';
+import { percentile } from './median.ts';
 
 export interface Probed<T> {
   readonly result: T;

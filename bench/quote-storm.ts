@@ -5,10 +5,10 @@ import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { bringUp } from '../src/cli/dev/bring-up.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { percentile } from './median.js';
-import { DEVICE_MS, slowDown } from './slow-device.js';
+import { bringUp } from '../src/cli/dev/bring-up.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { percentile } from './median.ts';
+import { DEVICE_MS, slowDown } from './slow-device.ts';
 
 /** Concurrent callers; at a second each, all are served within the 30 s limit of a call. */
 const CALLERS = 24;

@@ -1,5 +1,5 @@
 import { Agent, request } from 'node:https';
-import type { Pair } from './fleet.js';
+import type { Pair } from './fleet.ts';
 
 export interface ReplicaClientOptions {
   /** KMSs with the same keys, in the order in which they are asked. */

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { freePort } from '../src/cli/dev/free-port.js';
-import { createWorkspace, type Workspace } from '../src/cli/dev/workspace.js';
-import { compare } from './rpc/comparisons.js';
+import { freePort } from '../src/cli/dev/free-port.ts';
+import { createWorkspace, type Workspace } from '../src/cli/dev/workspace.ts';
+import { compare } from './rpc/comparisons.ts';
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -150,50 +150,50 @@ async function newWorkspace(): Promise<Workspace> {
 }
 
 if (values.traffic)
-  await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
+  await (await import('./traffic/traffic.ts')).benchTraffic(directory, values.against ?? null, seconds);
 else if (values.lean)
-  await (await import('./traffic/traffic.js')).benchLeanKms(directory, values.against ?? null, seconds);
+  await (await import('./traffic/traffic.ts')).benchLeanKms(directory, values.against ?? null, seconds);
 else if (values.overload)
-  await (await import('./sizing/overload.js')).benchOverload(await newWorkspace(), values.against ?? null, seconds);
+  await (await import('./sizing/overload.ts')).benchOverload(await newWorkspace(), values.against ?? null, seconds);
 else if (values['dead-address'])
-  await (await import('./dead-address.js')).benchDeadAddress(await newWorkspace(), values.against ?? null, seconds);
-else if (values.policy) await (await import('./policy.js')).benchPolicy(directory);
-else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
-else if (values.quoting) await (await import('./quoting/quoting.js')).benchQuoting(await newWorkspace(), seconds);
+  await (await import('./dead-address.ts')).benchDeadAddress(await newWorkspace(), values.against ?? null, seconds);
+else if (values.policy) await (await import('./policy.ts')).benchPolicy(directory);
+else if (values.soak) await (await import('./soak/soak.ts')).benchSoak(await newWorkspace(), seconds);
+else if (values.quoting) await (await import('./quoting/quoting.ts')).benchQuoting(await newWorkspace(), seconds);
 else if (values.capacity)
   await (
-    await import('./capacity/capacity.js')
+    await import('./capacity/capacity.ts')
   ).benchCapacity(await newWorkspace(), {
     parts: positionals,
     machines: clients,
     idleSeconds: Number(values.seconds ?? 30),
   });
-else if (values['verifier-memory']) await (await import('./verifier-memory.js')).benchVerifierMemory(directory);
-else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
-else if (values.site) await (await import('./site/site.js')).benchSite(await newWorkspace(), positionals, clients);
-else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
-else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
+else if (values['verifier-memory']) await (await import('./verifier-memory.ts')).benchVerifierMemory(directory);
+else if (values['quote-storm']) await (await import('./quote-storm.ts')).quoteStorm(await newWorkspace());
+else if (values.site) await (await import('./site/site.ts')).benchSite(await newWorkspace(), positionals, clients);
+else if (values.fleet) await (await import('./replicas.ts')).benchFleet(await newWorkspace(), { clients, seconds });
+else if (values.image) await (await import('./image.ts')).benchImage(directory, memorySeconds);
 else if (values.container)
-  await (await import('./container.js')).benchContainer(await newWorkspace(), Number(values.seconds ?? 60));
-else if (values.backup) await (await import('./backup.js')).benchBackup(directory, Number(positionals[0] ?? 2_000_000));
-else if (values.chain) await (await import('./chain.js')).benchChain(directory);
+  await (await import('./container.ts')).benchContainer(await newWorkspace(), Number(values.seconds ?? 60));
+else if (values.backup) await (await import('./backup.ts')).benchBackup(directory, Number(positionals[0] ?? 2_000_000));
+else if (values.chain) await (await import('./chain.ts')).benchChain(directory);
 else if (values.audit && values.memory)
-  await (await import('./audit-read.js')).benchAuditRead(await newWorkspace(), 1_000_000);
-else if (values.audit) await (await import('./audit.js')).benchAudit(await newWorkspace(), 100_000);
-else if (values.strangers) await (await import('./strangers.js')).benchStrangers(await newWorkspace(), positionals);
+  await (await import('./audit-read.ts')).benchAuditRead(await newWorkspace(), 1_000_000);
+else if (values.audit) await (await import('./audit.ts')).benchAudit(await newWorkspace(), 100_000);
+else if (values.strangers) await (await import('./strangers.ts')).benchStrangers(await newWorkspace(), positionals);
 else if (values['boot-storm']) {
   await (
-    await import('./kms-storm.js')
+    await import('./kms-storm.ts')
   ).benchKmsStorm(await newWorkspace(), { machines: clients, idleSeconds: seconds });
 } else if (values.grpc || values.handshake || values.memory) {
   const { grpc, handshake } = values;
   await compare(await newWorkspace(), { grpc, handshake, memorySeconds });
 } else if (values.sizing) {
   const { peer, json } = values;
-  await (await import('./sizing/sizing.js')).benchSizing(await newWorkspace(), { peer, seconds, json });
+  await (await import('./sizing/sizing.ts')).benchSizing(await newWorkspace(), { peer, seconds, json });
 } else {
   const { seed, peer, against } = values;
   const scale = Number(values.scale);
   if (!(scale > 0)) throw new Error('--scale must be a number above 0');
-  await (await import('./users/users.js')).benchUsers(directory, { parts: positionals, seed, scale, peer, against });
+  await (await import('./users/users.ts')).benchUsers(directory, { parts: positionals, seed, scale, peer, against });
 }

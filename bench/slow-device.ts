@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parse, stringify, type TomlTable } from 'smol-toml';
-import type { Workspace } from '../src/cli/dev/workspace.js';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
 
 /** Linux looks for a finished TDX quote once a second. This time was measured in tinfoilsh/cvmimage #340. */
 export const DEVICE_MS = 1_057;

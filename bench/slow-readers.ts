@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { fileURLToPath } from 'node:url';
-import { mergeDocuments } from '../src/lib/config/merge.js';
-import { firstAnswer, FIXTURE, IDLE_MS, recordedConfig } from './recorded-agent.js';
-import { residentMiB } from './resident-memory.js';
+import { mergeDocuments } from '../src/lib/config/merge.ts';
+import { firstAnswer, FIXTURE, IDLE_MS, recordedConfig } from './recorded-agent.ts';
+import { residentMiB } from './resident-memory.ts';
 
 const DSTACK = fileURLToPath(new URL('../src/bin/dstack.js', import.meta.url));
 const READERS = 200;

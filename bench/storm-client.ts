@@ -7,8 +7,8 @@ import { setPriority } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createSecureContext, type SecureContext } from 'node:tls';
-import { backoff } from '../src/lib/async/backoff.js';
-import type { Pair } from './fleet.js';
+import { backoff } from '../src/lib/async/backoff.ts';
+import type { Pair } from './fleet.ts';
 
 export interface Orders {
   readonly url: string;

@@ -5,7 +5,7 @@ import { connect as connectHttp2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
-import type { Stranger } from './strangers.js';
+import type { Stranger } from './strangers.ts';
 
 const host = '127.0.0.1';
 

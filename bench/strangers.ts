@@ -9,10 +9,10 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { constants, setPriority } from 'node:os';
 import { connect as connectTls } from 'node:tls';
-import { bringUp, type System } from '../src/cli/dev/bring-up.js';
-import type { Workspace } from '../src/cli/dev/workspace.js';
-import { largeSignCert } from './large-sign-cert.js';
-import { percentile } from './median.js';
+import { bringUp, type System } from '../src/cli/dev/bring-up.ts';
+import type { Workspace } from '../src/cli/dev/workspace.ts';
+import { largeSignCert } from './large-sign-cert.ts';
+import { percentile } from './median.ts';
 
 export const STRANGERS = {
   closed: '5000 HTTP/2 connections opened and closed, 4 at a time',

@@ -1,15 +1,15 @@
 // `npm run bench -- --verifier-memory`: the memory of a Verifier must not grow with the number of its verdicts.
 import { randomBytes } from 'node:crypto';
 import { Agent } from 'node:http';
-import { installedPackage } from './installed-package.js';
-import { residentMiB } from './resident-memory.js';
-import { print } from './rpc/comparisons.js';
-import { CHECKOUT, Servers } from './rpc/servers.js';
-import { from, KEEP_ALIVE, post } from './sizing/calls.js';
-import { CALLERS, measure } from './sizing/load.js';
-import { verifierStarter } from './sizing/services.js';
-import { Hardware } from './users/hardware.js';
-import { freshBodies, UPSTREAM_WAY, WAYS } from './verify-requests.js';
+import { installedPackage } from './installed-package.ts';
+import { residentMiB } from './resident-memory.ts';
+import { print } from './rpc/comparisons.ts';
+import { CHECKOUT, Servers } from './rpc/servers.ts';
+import { from, KEEP_ALIVE, post } from './sizing/calls.ts';
+import { CALLERS, measure } from './sizing/load.ts';
+import { verifierStarter } from './sizing/services.ts';
+import { Hardware } from './users/hardware.ts';
+import { freshBodies, UPSTREAM_WAY, WAYS } from './verify-requests.ts';
 
 const IN_A_ROUND = 500;
 const VERDICTS = 100_000;

@@ -1,13 +1,13 @@
 // The requests that the benchmark sends to the Verifier service.
 import { randomBytes } from 'node:crypto';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { VerifyRequestSchema } from '../gen/dstack/verifier/v1/verifier_pb.js';
-import type { Attestation } from '../src/attestation/evidence/attestation.js';
-import { formatEventLog } from '../src/attestation/event-log/tdx-event-json.js';
-import { encodeAttestation } from '../src/attestation/wire/decode.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../src/lib/crypto/report-data.js';
-import { hex } from '../src/lib/encoding/hex.js';
-import { KMS_ROOT, type Machine } from './users/hardware.js';
+import { VerifyRequestSchema } from '../gen/dstack/verifier/v1/verifier_pb.ts';
+import type { Attestation } from '../src/attestation/evidence/attestation.ts';
+import { formatEventLog } from '../src/attestation/event-log/tdx-event-json.ts';
+import { encodeAttestation } from '../src/attestation/wire/decode.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../src/lib/crypto/report-data.ts';
+import { hex } from '../src/lib/encoding/hex.ts';
+import { KMS_ROOT, type Machine } from './users/hardware.ts';
 
 /** The demands of a verdict on a machine's evidence. */
 export function expectationsOf({ composeHash, osImageHash }: Machine) {

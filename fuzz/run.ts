@@ -4,12 +4,12 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import type { FuzzOrder } from './engine/messages.js';
-import { slotMemory } from './engine/slot.js';
-import { type FuzzResult, supervise } from './engine/supervise.js';
-import type { Target } from './engine/target.js';
-import type { Protocol } from './wire/play.js';
-import { fuzzWire } from './wire/run.js';
+import type { FuzzOrder } from './engine/messages.ts';
+import { slotMemory } from './engine/slot.ts';
+import { type FuzzResult, supervise } from './engine/supervise.ts';
+import type { Target } from './engine/target.ts';
+import type { Protocol } from './wire/play.ts';
+import { fuzzWire } from './wire/run.ts';
 
 /** Many times the duration of the slowest input, so that a busy machine causes no false finding. */
 const HANG_MS = 10_000;

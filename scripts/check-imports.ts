@@ -16,7 +16,7 @@ const isIn = (path: string, patterns: readonly string[]): boolean =>
 function importsOf(file: string): string[] {
   const code = read(file).replaceAll(/^\s*(\/\/|\/?\*).*/gm, '');
   return [...code.matchAll(/\b(?:from |import |import\(\s*)'([^'\s]+)'/g)].map(([, name = '']) =>
-    name.startsWith('.') ? join(dirname(file), name).replace(/\.js$/, '.ts') : name,
+    name.startsWith('.') ? join(dirname(file), name) : name,
   );
 }
 

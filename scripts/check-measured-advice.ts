@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 const MEASURED = ['src/{kms,onboard,app/kms,app/agent}/**/*.ts', 'web/{kms,onboard}/*.{html,js}', 'web/*.js'];
 /** "dstack guest agent" is the subject of a certificate. */
 const ADVICE = /(?<!upstream )\bdstack (?!guest agent)[a-z]+|\bdocs\/[\w./#-]+/g;
-const IMPORT = /(?<!\bimport type [^;]*)\b(?:from |import |import\(\s*)'(\.[^']+)\.js'/g;
+const IMPORT = /(?<!\bimport type [^;]*)\b(?:from |import |import\(\s*)'(\.[^']+)'/g;
 
 const root = process.argv[2] ?? dirname(import.meta.dirname);
 const files = new Set(globSync(MEASURED, { cwd: root }));
@@ -15,7 +15,7 @@ for (const file of files) {
   const code = readFileSync(join(root, file), 'utf8').replaceAll(/^ *(\/\/|\/\*|\* ).*/gm, '');
   if (file.startsWith('src/'))
     for (const [, name = ''] of code.matchAll(IMPORT)) {
-      const target = join(dirname(file), `${name}.ts`);
+      const target = join(dirname(file), name);
       if (target.startsWith('src/')) files.add(target);
     }
   for (const [at, line] of code.split('\n').entries())

@@ -21,6 +21,7 @@ const bundle = await rolldown({
 });
 await bundle.write({
   file: join(root, 'dist', `${READER}.js`),
+  paths: (name) => name.replace(/\.ts$/, '.js'),
   banner:
     '/*! Contains jsonc-parser, Copyright (c) Microsoft, MIT licence: see dist/commands/third-party-licenses.txt */',
 });

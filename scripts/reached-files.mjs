@@ -14,7 +14,7 @@ export function reachedFiles(folder, entries) {
   for (const file of reached) {
     for (const [, module] of readFileSync(join(folder, file), 'utf8').matchAll(IMPORTS)) {
       const path = normalize(join(dirname(file), module));
-      reached.add(file.endsWith('.d.ts') ? path.replace(/\.js$/, '.d.ts') : path);
+      reached.add(file.endsWith('.d.ts') ? path.replace(/\.ts$/, '.d.ts') : path);
     }
   }
   return [...reached].sort();

@@ -1,16 +1,16 @@
 // `npm run bench -- --capacity`: many applications on one, three and six replicas behind HAProxy.
 import { randomBytes } from 'node:crypto';
-import type { Application, Workspace } from '../../src/cli/dev/workspace.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { deploy, type Deployment, prepareSite } from './deployment.js';
-import { extrapolate } from './extrapolate.js';
-import { requireHaproxy } from './haproxy.js';
-import { benchLargeFleet } from './large-fleet.js';
-import { type Machine, machinesOf } from './machine.js';
-import { benchRollback } from './rollback.js';
-import { printHead, printRow, USAGE_HEAD, usageCells } from './table.js';
-import { benchTokenCost } from './token-cost.js';
-import { idleUsage } from './usage.js';
+import type { Application, Workspace } from '../../src/cli/dev/workspace.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { deploy, type Deployment, prepareSite } from './deployment.ts';
+import { extrapolate } from './extrapolate.ts';
+import { requireHaproxy } from './haproxy.ts';
+import { benchLargeFleet } from './large-fleet.ts';
+import { type Machine, machinesOf } from './machine.ts';
+import { benchRollback } from './rollback.ts';
+import { printHead, printRow, USAGE_HEAD, usageCells } from './table.ts';
+import { benchTokenCost } from './token-cost.ts';
+import { idleUsage } from './usage.ts';
 
 const PARTS = ['rollback', 'tokens', 'machines'];
 const MACHINES_PER_APPLICATION = 10;

@@ -2,20 +2,20 @@
 import { closeSync, cpSync, globSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
-import { bringUp } from '../../src/cli/dev/bring-up.js';
-import type { DstackProcess } from '../../src/cli/dev/child.js';
-import { replaceFile } from '../../src/cli/shared/development/folder.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { tlsClient } from '../../src/cli/dev/http.js';
-import { answered, ok, opened } from '../../src/cli/dev/responses.js';
-import type { Application, Workspace } from '../../src/cli/dev/workspace.js';
-import { mergeDocuments } from '../../src/lib/config/merge.js';
-import type { Pair } from '../fleet.js';
-import { installedPackage } from '../installed-package.js';
-import { temporaryCa } from '../kms-storm.js';
-import { startPccs } from '../pccs.js';
-import { CHECKOUT, Servers } from '../rpc/servers.js';
-import { BALANCER_ADDRESS, type Haproxy, HOST, startBalancer, startCounter } from './haproxy.js';
+import { bringUp } from '../../src/cli/dev/bring-up.ts';
+import type { DstackProcess } from '../../src/cli/dev/child.ts';
+import { replaceFile } from '../../src/cli/shared/development/folder.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { tlsClient } from '../../src/cli/dev/http.ts';
+import { answered, ok, opened } from '../../src/cli/dev/responses.ts';
+import type { Application, Workspace } from '../../src/cli/dev/workspace.ts';
+import { mergeDocuments } from '../../src/lib/config/merge.ts';
+import type { Pair } from '../fleet.ts';
+import { installedPackage } from '../installed-package.ts';
+import { temporaryCa } from '../kms-storm.ts';
+import { startPccs } from '../pccs.ts';
+import { CHECKOUT, Servers } from '../rpc/servers.ts';
+import { BALANCER_ADDRESS, type Haproxy, HOST, startBalancer, startCounter } from './haproxy.ts';
 
 /** What all deployments share, so that the same machines can call each. */
 export interface Site {

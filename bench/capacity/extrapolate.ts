@@ -1,6 +1,6 @@
 // The computed table of docs/performance.md, from the measured costs.
-import type { Costs } from './large-fleet.js';
-import { printHead, printRow } from './table.js';
+import type { Costs } from './large-fleet.ts';
+import { printHead, printRow } from './table.ts';
 
 /** CPU for each second: the chart requests half a core for a replica. */
 const BUDGET_MS = 500;

@@ -3,9 +3,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { opened } from '../../src/cli/dev/responses.js';
-import { CHECKOUT, type Servers } from '../rpc/servers.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { opened } from '../../src/cli/dev/responses.ts';
+import { CHECKOUT, type Servers } from '../rpc/servers.ts';
 
 export const HOST = '127.0.0.1';
 /** Replicas demand a PROXY header from this address, so it cannot be the one from which they call each other. */

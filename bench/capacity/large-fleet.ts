@@ -1,10 +1,10 @@
 // Every machine boots and gets a token, through the balancer.
-import { Recent } from '../../src/lib/async/recent.js';
-import { peakMiB } from '../resident-memory.js';
-import type { Deployment } from './deployment.js';
-import type { Machine } from './machine.js';
-import { printHead, printRow, USAGE_HEAD, usageCells } from './table.js';
-import { callAll, CALLERS_PER_REPLICA, type Usage, usageBy, usageOf } from './usage.js';
+import { Recent } from '../../src/lib/async/recent.ts';
+import { peakMiB } from '../resident-memory.ts';
+import type { Deployment } from './deployment.ts';
+import type { Machine } from './machine.ts';
+import { printHead, printRow, USAGE_HEAD, usageCells } from './table.ts';
+import { callAll, CALLERS_PER_REPLICA, type Usage, usageBy, usageOf } from './usage.ts';
 
 /** A public read is the same for every machine, so only this part of them make it. */
 const READERS = 0.1;

@@ -3,15 +3,15 @@ import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../../src/attestation/wire/strip.js';
-import type { Application } from '../../src/cli/dev/workspace.js';
-import { tokenReportData } from '../../src/lib/crypto/jwt-svid.js';
-import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { type Attester, attesterFactory, certifier } from '../fleet.js';
-import type { Site } from './deployment.js';
-import { HOST } from './haproxy.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../../src/attestation/wire/strip.ts';
+import type { Application } from '../../src/cli/dev/workspace.ts';
+import { tokenReportData } from '../../src/lib/crypto/jwt-svid.ts';
+import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { type Attester, attesterFactory, certifier } from '../fleet.ts';
+import type { Site } from './deployment.ts';
+import { HOST } from './haproxy.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 

@@ -1,10 +1,10 @@
 // One replica of three serves raised epochs. Then the old policy returns, and all applications boot at the others.
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Application } from '../../src/cli/dev/workspace.js';
-import { print } from '../rpc/comparisons.js';
-import { deploy, type Replica, type Site } from './deployment.js';
-import { type Machine, type Machines, Refusal } from './machine.js';
-import { callAll } from './usage.js';
+import type { Application } from '../../src/cli/dev/workspace.ts';
+import { print } from '../rpc/comparisons.ts';
+import { deploy, type Replica, type Site } from './deployment.ts';
+import { type Machine, type Machines, Refusal } from './machine.ts';
+import { callAll } from './usage.ts';
 
 /** A replica learns of a raised epoch within about a second. */
 const LEARN_MS = 2_000;

@@ -1,4 +1,4 @@
-import type { Usage } from './usage.js';
+import type { Usage } from './usage.ts';
 
 export const USAGE_HEAD = ['KMS ms', 'policy ms', 'policy req', 'HAProxy ms'];
 

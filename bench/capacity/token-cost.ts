@@ -1,10 +1,10 @@
 // A token must cost the fleet the same, however many applications and replicas it has.
-import { median, percentile } from '../median.js';
-import { print } from '../rpc/comparisons.js';
-import type { Deployment } from './deployment.js';
-import type { Machines } from './machine.js';
-import { printHead, printRow, USAGE_HEAD, usageCells } from './table.js';
-import { callAll, CALLERS_PER_REPLICA, startMeter, type Usage, usageBy } from './usage.js';
+import { median, percentile } from '../median.ts';
+import { print } from '../rpc/comparisons.ts';
+import type { Deployment } from './deployment.ts';
+import type { Machines } from './machine.ts';
+import { printHead, printRow, USAGE_HEAD, usageCells } from './table.ts';
+import { callAll, CALLERS_PER_REPLICA, startMeter, type Usage, usageBy } from './usage.ts';
 
 const AT_MOST = 1.2;
 const WARM_UP_ROUNDS = 4;

@@ -1,7 +1,7 @@
 // Loads a deployment, and reads what its processes have used meanwhile.
 import { setTimeout as delay } from 'node:timers/promises';
-import { cpuMs } from '../rpc/rounds.js';
-import type { Deployment } from './deployment.js';
+import { cpuMs } from '../rpc/rounds.ts';
+import type { Deployment } from './deployment.ts';
 
 /** Concurrent calls share syncs of the log and requests to the policy, so a replica has as many in a fleet of any size. */
 export const CALLERS_PER_REPLICA = 8;

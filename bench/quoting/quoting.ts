@@ -4,11 +4,11 @@ import { randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { agentUp, bringUp } from '../../src/cli/dev/bring-up.js';
-import { unixClient } from '../../src/cli/dev/http.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { print } from '../rpc/comparisons.js';
-import { CHECKOUT, Servers } from '../rpc/servers.js';
+import { agentUp, bringUp } from '../../src/cli/dev/bring-up.ts';
+import { unixClient } from '../../src/cli/dev/http.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { print } from '../rpc/comparisons.ts';
+import { CHECKOUT, Servers } from '../rpc/servers.ts';
 
 const AGENT = fileURLToPath(new URL('tdx-agent.js', import.meta.url));
 const CALLERS = 4;

@@ -6,17 +6,17 @@ import { mkdirSync, readFileSync, renameSync, watch, writeFileSync } from 'node:
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { developmentPlatform } from '../../src/app/agent/simulated-platform.js';
-import { formatRuntimeLogLine } from '../../src/attestation/event-log/runtime-log.js';
-import { createTdxEvidenceSource, TDX_PATHS, TDX_TIMES } from '../../src/attester/tdx-device.js';
-import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { readCompose, readSysConfig } from '../../src/guest-agent/provisioning/machine-files.js';
-import { loadConfigFile } from '../../src/lib/config/load-file.js';
-import { loadNative } from '../../src/native/loader.js';
-import { CHECKOUT } from '../rpc/servers.js';
-import { DEVICE_MS } from '../slow-device.js';
-import { quoteResponse } from './quote-response.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.ts';
+import { developmentPlatform } from '../../src/app/agent/simulated-platform.ts';
+import { formatRuntimeLogLine } from '../../src/attestation/event-log/runtime-log.ts';
+import { createTdxEvidenceSource, TDX_PATHS, TDX_TIMES } from '../../src/attester/tdx-device.ts';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { readCompose, readSysConfig } from '../../src/guest-agent/provisioning/machine-files.ts';
+import { loadConfigFile } from '../../src/lib/config/load-file.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { CHECKOUT } from '../rpc/servers.ts';
+import { DEVICE_MS } from '../slow-device.ts';
+import { quoteResponse } from './quote-response.ts';
 
 const SERVICE_MS = 5;
 /** In a frame with a request: its length, the header, and the start of the TDREPORT. */

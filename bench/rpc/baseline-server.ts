@@ -11,7 +11,7 @@ const listening = (): void => void process.stdout.write('listening\n');
 /** The Connect library's adapter with its defaults. The answer has the size of a key with its signature chain. */
 async function connect(): Promise<void> {
   const { connectNodeAdapter } = await import('@connectrpc/connect-node');
-  const { GuestAgent } = await import('../../gen/dstack/guestagent/v1/guest_agent_pb.js');
+  const { GuestAgent } = await import('../../gen/dstack/guestagent/v1/guest_agent_pb.ts');
   const answer = { key: Buffer.alloc(32), signatureChain: [Buffer.alloc(65), Buffer.alloc(65)] };
   const adapter = connectNodeAdapter({ routes: (router) => router.service(GuestAgent, { getKey: () => answer }) });
   createHttp2Server(adapter).listen(address, listening);

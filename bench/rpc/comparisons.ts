@@ -1,14 +1,14 @@
 // Part of `npm run bench`: the figures of gRPC, handshakes and memory that have a bound.
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
-import { bringUp, type RunningSystem } from '../../src/cli/dev/bring-up.js';
-import { freePort } from '../../src/cli/dev/free-port.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { installedPackage } from '../installed-package.js';
-import { residentMiB } from '../resident-memory.js';
-import { appContext, handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.js';
-import { alternate, type Contender, type Result } from './rounds.js';
-import { CHECKOUT, type Server, Servers } from './servers.js';
+import { bringUp, type RunningSystem } from '../../src/cli/dev/bring-up.ts';
+import { freePort } from '../../src/cli/dev/free-port.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { installedPackage } from '../installed-package.ts';
+import { residentMiB } from '../resident-memory.ts';
+import { appContext, handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.ts';
+import { alternate, type Contender, type Result } from './rounds.ts';
+import { CHECKOUT, type Server, Servers } from './servers.ts';
 
 export interface Comparisons {
   readonly grpc: boolean;

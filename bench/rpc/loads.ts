@@ -6,9 +6,9 @@ import { connect as connectSocket } from 'node:net';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { encodeEnvelope } from '@connectrpc/connect/protocol';
-import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { System } from '../../src/cli/dev/bring-up.js';
-import type { Load } from './rounds.js';
+import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { System } from '../../src/cli/dev/bring-up.ts';
+import type { Load } from './rounds.ts';
 
 const CONNECTIONS = 32;
 const JSON_POST = { method: 'POST', headers: { 'content-type': 'application/json' } };

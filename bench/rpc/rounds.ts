@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
-import { median } from '../median.js';
+import { median } from '../median.ts';
 
 /** Makes a number of calls. Rejects when one fails. */
 export type Load = (calls: number) => Promise<void>;

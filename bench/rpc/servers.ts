@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SecureContext } from 'node:tls';
 import { fileURLToPath } from 'node:url';
-import type { System } from '../../src/cli/dev/bring-up.js';
-import { type DstackProcess, supervise } from '../../src/cli/dev/child.js';
-import { tlsClient, unixClient } from '../../src/cli/dev/http.js';
-import { answered } from '../../src/cli/dev/responses.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { firstAnswer, FIXTURE, recordedConfig } from '../recorded-agent.js';
-import { appContext } from './loads.js';
+import type { System } from '../../src/cli/dev/bring-up.ts';
+import { type DstackProcess, supervise } from '../../src/cli/dev/child.ts';
+import { tlsClient, unixClient } from '../../src/cli/dev/http.ts';
+import { answered } from '../../src/cli/dev/responses.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { firstAnswer, FIXTURE, recordedConfig } from '../recorded-agent.ts';
+import { appContext } from './loads.ts';
 
 export interface Server {
   readonly pid: number;

@@ -1,9 +1,9 @@
 // What `npm run bench -- --site` does to one server. All times are in quotes of the device.
 import { setTimeout as delay } from 'node:timers/promises';
-import { percentile } from '../median.js';
-import { DEVICE_MS } from '../slow-device.js';
-import type { Site } from './servers.js';
-import { bodyOf, type Refusal, Visitor } from './visitor.js';
+import { percentile } from '../median.ts';
+import { DEVICE_MS } from '../slow-device.ts';
+import type { Site } from './servers.ts';
+import { bodyOf, type Refusal, Visitor } from './visitor.ts';
 
 const QUOTES = { toWarmUp: 6, measured: 20, toFillTheQueue: 5 };
 const CALLS = { lone: 5, own: 8, besideFlood: 6 };

@@ -2,10 +2,10 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { supervise } from '../../src/cli/dev/child.js';
-import { freePort } from '../../src/cli/dev/free-port.js';
-import { opened } from '../../src/cli/dev/responses.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
+import { supervise } from '../../src/cli/dev/child.ts';
+import { freePort } from '../../src/cli/dev/free-port.ts';
+import { opened } from '../../src/cli/dev/responses.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
 
 const UVICORN = 'uvicorn==0.59.1';
 const at = (path: string): string => fileURLToPath(new URL(path, import.meta.url));

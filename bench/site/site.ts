@@ -1,11 +1,11 @@
 // `npm run bench -- --site`: a crowd of verifiers at the port of either agent, and at the endpoints of two SDKs.
-import { bringUp } from '../../src/cli/dev/bring-up.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { startContainer, startImageAgent } from '../machine-agents.js';
-import { peakMiB } from '../resident-memory.js';
-import { DEVICE_MS, slowDown } from '../slow-device.js';
-import { besideFlood, crowd, type CrowdFigures, loneCaller } from './cases.js';
-import { SERVERS, type Site } from './servers.js';
+import { bringUp } from '../../src/cli/dev/bring-up.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { startContainer, startImageAgent } from '../machine-agents.ts';
+import { peakMiB } from '../resident-memory.ts';
+import { DEVICE_MS, slowDown } from '../slow-device.ts';
+import { besideFlood, crowd, type CrowdFigures, loneCaller } from './cases.ts';
+import { SERVERS, type Site } from './servers.ts';
 
 interface Figures extends CrowdFigures {
   readonly lone: number;

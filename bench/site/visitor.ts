@@ -1,10 +1,10 @@
 import { Agent as HttpAgent, request, type RequestOptions } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
-import { newChallenge, newSiteChallenge } from '../../src/attestation/verdict/challenge.js';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { rootOf, siteReportData } from '../../src/lib/crypto/site-statement.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import type { Site } from './servers.js';
+import { newChallenge, newSiteChallenge } from '../../src/attestation/verdict/challenge.ts';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { rootOf, siteReportData } from '../../src/lib/crypto/site-statement.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import type { Site } from './servers.ts';
 
 const ADDRESSES = 250;
 

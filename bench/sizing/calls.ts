@@ -3,15 +3,15 @@ import { Agent, type IncomingMessage, request, type RequestOptions } from 'node:
 import { Agent as TlsAgent } from 'node:https';
 import { buffer } from 'node:stream/consumers';
 import { createSecureContext, type SecureContext } from 'node:tls';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import type { System } from '../../src/cli/dev/bring-up.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { tokenReportData } from '../../src/lib/crypto/jwt-svid.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { attesters, fleet, type Pair } from '../fleet.js';
-import { appContext, PRPC } from '../rpc/loads.js';
-import type { Machine } from '../users/hardware.js';
-import { freshBodies, UPSTREAM_WAY } from '../verify-requests.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import type { System } from '../../src/cli/dev/bring-up.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { tokenReportData } from '../../src/lib/crypto/jwt-svid.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { attesters, fleet, type Pair } from '../fleet.ts';
+import { appContext, PRPC } from '../rpc/loads.ts';
+import type { Machine } from '../users/hardware.ts';
+import { freshBodies, UPSTREAM_WAY } from '../verify-requests.ts';
 
 /** Makes one call as one of the concurrent callers, which are numbered from 0. */
 export type Call = (caller: number) => Promise<unknown>;

@@ -1,8 +1,8 @@
-import { cpuMillis } from '../measure.js';
-import { percentile } from '../median.js';
-import { peakMiB } from '../resident-memory.js';
-import type { Call } from './calls.js';
-import type { Service } from './services.js';
+import { cpuMillis } from '../measure.ts';
+import { percentile } from '../median.ts';
+import { peakMiB } from '../resident-memory.ts';
+import type { Call } from './calls.ts';
+import type { Service } from './services.ts';
 
 /** The usual load, and ten times that. */
 export const CALLERS = [32, 320] as const;

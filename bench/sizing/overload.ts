@@ -1,11 +1,11 @@
 // `npm run bench -- --overload`: whether the agent serves ten times the usual callers fairly, and at its usual rate.
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { installedPackage } from '../installed-package.js';
-import { median } from '../median.js';
-import { print } from '../rpc/comparisons.js';
-import { CHECKOUT, Servers } from '../rpc/servers.js';
-import { CALLERS, type Figure, measure } from './load.js';
-import { agentStarter, type Service } from './services.js';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { installedPackage } from '../installed-package.ts';
+import { median } from '../median.ts';
+import { print } from '../rpc/comparisons.ts';
+import { CHECKOUT, Servers } from '../rpc/servers.ts';
+import { CALLERS, type Figure, measure } from './load.ts';
+import { agentStarter, type Service } from './services.ts';
 
 const [USUAL, CROWD] = CALLERS;
 const ROUNDS = 5;

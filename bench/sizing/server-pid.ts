@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { loadNative } from '../../src/native/loader.js';
+import { loadNative } from '../../src/native/loader.ts';
 
 /** Process id of the server of a unix socket, from the kernel (SO_PEERCRED). @throws Error when nobody answers there */
 export async function serverPid(socketPath: string): Promise<number> {

@@ -4,21 +4,21 @@ import { closeSync, cpSync, globSync, mkdtempSync, openSync, readFileSync, write
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
-import { bringUp, type System } from '../../src/cli/dev/bring-up.js';
-import type { DstackProcess } from '../../src/cli/dev/child.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { unixClient } from '../../src/cli/dev/http.js';
-import { answered, opened } from '../../src/cli/dev/responses.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { mergeDocuments } from '../../src/lib/config/merge.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
-import type { Pair } from '../fleet.js';
-import { temporaryCa } from '../kms-storm.js';
-import { recordedConfig } from '../recorded-agent.js';
-import type { Hardware } from '../users/hardware.js';
-import { agentCalls, type Calls, keyCalls, tokenCalls, verifierCalls } from './calls.js';
+import { bringUp, type System } from '../../src/cli/dev/bring-up.ts';
+import type { DstackProcess } from '../../src/cli/dev/child.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { unixClient } from '../../src/cli/dev/http.ts';
+import { answered, opened } from '../../src/cli/dev/responses.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { mergeDocuments } from '../../src/lib/config/merge.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.ts';
+import type { Pair } from '../fleet.ts';
+import { temporaryCa } from '../kms-storm.ts';
+import { recordedConfig } from '../recorded-agent.ts';
+import type { Hardware } from '../users/hardware.ts';
+import { agentCalls, type Calls, keyCalls, tokenCalls, verifierCalls } from './calls.ts';
 
 const HOST = '127.0.0.1';
 

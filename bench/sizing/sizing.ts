@@ -1,14 +1,14 @@
 // `npm run bench -- --sizing`: the figures to size a fleet by, at the usual load and at ten times that.
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { installedPackage } from '../installed-package.js';
-import { CHECKOUT, Servers } from '../rpc/servers.js';
-import { Hardware } from '../users/hardware.js';
-import { agentCalls } from './calls.js';
-import { CALLERS, type Figure, measure } from './load.js';
-import { serverPid } from './server-pid.js';
-import { agentStarter, kmsStarter, type Programs, type Service, UPSTREAM, verifierStarter } from './services.js';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { installedPackage } from '../installed-package.ts';
+import { CHECKOUT, Servers } from '../rpc/servers.ts';
+import { Hardware } from '../users/hardware.ts';
+import { agentCalls } from './calls.ts';
+import { CALLERS, type Figure, measure } from './load.ts';
+import { serverPid } from './server-pid.ts';
+import { agentStarter, kmsStarter, type Programs, type Service, UPSTREAM, verifierStarter } from './services.ts';
 
 const HEAD = ['call', 'callers', 'CPU ms', 'calls/s', 'p99 ms', 'peak MiB', 'failed'];
 

@@ -1,13 +1,13 @@
 import { randomInt, randomUUID, X509Certificate } from 'node:crypto';
 import { decodeJwt } from 'jose';
-import { attestedPair, machineOf } from '../../src/cli/dev/clients.js';
-import { type Client, sessionClient, tlsClient, unixClient } from '../../src/cli/dev/http.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { unverifiedAppInfo } from '../../src/attestation/evidence/measurements.js';
-import { OWN_VIEW } from '../../src/kms/self/own-evidence.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { cancellingCallers } from './cancellations.js';
-import type { SoakedServices } from './services.js';
+import { attestedPair, machineOf } from '../../src/cli/dev/clients.ts';
+import { type Client, sessionClient, tlsClient, unixClient } from '../../src/cli/dev/http.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { unverifiedAppInfo } from '../../src/attestation/evidence/measurements.ts';
+import { OWN_VIEW } from '../../src/kms/self/own-evidence.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { cancellingCallers } from './cancellations.ts';
+import type { SoakedServices } from './services.ts';
 
 const KEY_NAMES = 5_000;
 

@@ -3,15 +3,15 @@ import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { connect } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
-import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import type { ClientPair } from '../../src/cli/dev/clients.js';
-import { tlsClient, unixClient } from '../../src/cli/dev/http.js';
-import { portOf } from '../../src/cli/shared/fleet-file/fleet-schema.js';
-import type { Caller } from './callers.js';
-import { cancelCall, CANCELLATIONS, type CancelledCall } from './cancelled-call.js';
-import type { SoakedServices } from './services.js';
+import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.ts';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import type { ClientPair } from '../../src/cli/dev/clients.ts';
+import { tlsClient, unixClient } from '../../src/cli/dev/http.ts';
+import { portOf } from '../../src/cli/shared/fleet-file/fleet-schema.ts';
+import type { Caller } from './callers.ts';
+import { cancelCall, CANCELLATIONS, type CancelledCall } from './cancelled-call.ts';
+import type { SoakedServices } from './services.ts';
 
 const LONGEST_WAIT_MS = 10;
 

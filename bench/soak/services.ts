@@ -2,18 +2,18 @@
 import { closeSync, globSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
-import { bringUpFleet } from '../../src/cli/dev/bring-up-fleet.js';
-import type { System } from '../../src/cli/dev/bring-up.js';
-import type { DstackProcess } from '../../src/cli/dev/child.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { opened } from '../../src/cli/dev/responses.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
-import { portOf } from '../../src/cli/shared/fleet-file/fleet-schema.js';
-import { mergeDocuments, valueAt } from '../../src/lib/config/merge.js';
-import { installedPackage } from '../installed-package.js';
-import { type Pccs, startPccs } from '../pccs.js';
-import { CHECKOUT, type Server, type Servers } from '../rpc/servers.js';
+import { bringUpFleet } from '../../src/cli/dev/bring-up-fleet.ts';
+import type { System } from '../../src/cli/dev/bring-up.ts';
+import type { DstackProcess } from '../../src/cli/dev/child.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { opened } from '../../src/cli/dev/responses.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.ts';
+import { portOf } from '../../src/cli/shared/fleet-file/fleet-schema.ts';
+import { mergeDocuments, valueAt } from '../../src/lib/config/merge.ts';
+import { installedPackage } from '../installed-package.ts';
+import { type Pccs, startPccs } from '../pccs.ts';
+import { CHECKOUT, type Server, type Servers } from '../rpc/servers.ts';
 
 const HOST = '127.0.0.1';
 

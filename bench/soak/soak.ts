@@ -2,20 +2,20 @@
 import { globSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { backupFleet, rotateFleet } from '../../src/cli/fleet/commands.js';
-import { editPolicy } from '../../src/cli/policy/edit.js';
-import { logDirectories } from '../../src/kms/audit/epoch-logs.js';
-import { verifyLog } from '../../src/kms/audit/verify-log.js';
-import { valueAt } from '../../src/lib/config/merge.js';
-import { messageChain } from '../../src/lib/errors/base.js';
-import { median } from '../median.js';
-import { residentMiB } from '../resident-memory.js';
-import { print } from '../rpc/comparisons.js';
-import { Servers } from '../rpc/servers.js';
-import { type Caller, callersOf } from './callers.js';
-import { budgetsInUse } from './cancellations.js';
-import { type SoakedServices, startServices } from './services.js';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { backupFleet, rotateFleet } from '../../src/cli/fleet/commands.ts';
+import { editPolicy } from '../../src/cli/policy/edit.ts';
+import { logDirectories } from '../../src/kms/audit/epoch-logs.ts';
+import { verifyLog } from '../../src/kms/audit/verify-log.ts';
+import { valueAt } from '../../src/lib/config/merge.ts';
+import { messageChain } from '../../src/lib/errors/base.ts';
+import { median } from '../median.ts';
+import { residentMiB } from '../resident-memory.ts';
+import { print } from '../rpc/comparisons.ts';
+import { Servers } from '../rpc/servers.ts';
+import { type Caller, callersOf } from './callers.ts';
+import { budgetsInUse } from './cancellations.ts';
+import { type SoakedServices, startServices } from './services.ts';
 
 const MAX_GROWTH = 1.1;
 /** Each fifth of the run has two cycles, and so the same outages. */

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Load } from '../rpc/rounds.js';
+import type { Load } from '../rpc/rounds.ts';
 
 const CONNECTIONS = 32;
 /** Each connection of one h2load begins at the first address of its list, so new names take a process for each. */

@@ -1,6 +1,6 @@
-import { percentile } from '../median.js';
-import { residentMiB } from '../resident-memory.js';
-import { type Contender, cpuMs } from '../rpc/rounds.js';
+import { percentile } from '../median.ts';
+import { residentMiB } from '../resident-memory.ts';
+import { type Contender, cpuMs } from '../rpc/rounds.ts';
 
 /** The servers that get one kind of call in turn. */
 type Row = readonly Contender[];

@@ -2,16 +2,16 @@
 import { execFileSync } from 'node:child_process';
 import { realpathSync } from 'node:fs';
 import { join } from 'node:path';
-import { installedPackage } from '../installed-package.js';
-import { type LeanSite, leanSite } from '../lean-kms.js';
-import { median, percentile } from '../median.js';
-import { startRelay } from '../policy-relay.js';
-import { MAX_CONNECT_COST, MAX_MIB, print } from '../rpc/comparisons.js';
-import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
-import type { Load, Result } from '../rpc/rounds.js';
-import { CHECKOUT, type Kms, type Server, Servers } from '../rpc/servers.js';
-import { grpcLoad, jsonLoad, newNamesLoad, requireH2load } from './h2load.js';
-import { mixedRounds, type Turn } from './mixed-rounds.js';
+import { installedPackage } from '../installed-package.ts';
+import { type LeanSite, leanSite } from '../lean-kms.ts';
+import { median, percentile } from '../median.ts';
+import { startRelay } from '../policy-relay.ts';
+import { MAX_CONNECT_COST, MAX_MIB, print } from '../rpc/comparisons.ts';
+import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.ts';
+import type { Load, Result } from '../rpc/rounds.ts';
+import { CHECKOUT, type Kms, type Server, Servers } from '../rpc/servers.ts';
+import { grpcLoad, jsonLoad, newNamesLoad, requireH2load } from './h2load.ts';
+import { mixedRounds, type Turn } from './mixed-rounds.ts';
 
 interface Call<S> {
   readonly name: string;

@@ -2,17 +2,17 @@
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:http';
 import { dirname, join } from 'node:path';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { FIXTURE } from '../recorded-agent.js';
-import { print } from '../rpc/comparisons.js';
-import { inRounds } from '../rpc/rounds.js';
-import { KEEP_ALIVE, post } from '../sizing/calls.js';
-import { CALLERS, measure } from '../sizing/load.js';
-import { type AgentService, agentStarter } from '../sizing/services.js';
-import { type Bench, scaled } from './bench.js';
-import { besidePeer, type Pair, printGrowth, type Row, startBoth } from './beside-peer.js';
-import { Hardware, withEvents } from './hardware.js';
-import { signatureChecks } from './signatures.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { FIXTURE } from '../recorded-agent.ts';
+import { print } from '../rpc/comparisons.ts';
+import { inRounds } from '../rpc/rounds.ts';
+import { KEEP_ALIVE, post } from '../sizing/calls.ts';
+import { CALLERS, measure } from '../sizing/load.ts';
+import { type AgentService, agentStarter } from '../sizing/services.ts';
+import { type Bench, scaled } from './bench.ts';
+import { besidePeer, type Pair, printGrowth, type Row, startBoth } from './beside-peer.ts';
+import { Hardware, withEvents } from './hardware.ts';
+import { signatureChecks } from './signatures.ts';
 
 const HALF = 0.5;
 const MIN_CROWD_RATE = 0.8;

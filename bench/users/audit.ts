@@ -2,18 +2,18 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { tokenOf } from '../../src/cli/fleet/machines/admin-tokens.js';
-import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
-import { portOf } from '../../src/cli/shared/fleet-file/fleet-schema.js';
-import { caFile, logFolder } from '../../src/cli/shared/fleet-folder/paths.js';
-import { addRecords, tokenRelease } from '../long-log.js';
-import { type OneReplica, withOneReplica } from '../one-replica.js';
-import { print } from '../rpc/comparisons.js';
-import { inRounds, type Result, type Rounds } from '../rpc/rounds.js';
-import { type Bench, scaled } from './bench.js';
-import { type Cost, costOfNode } from './command.js';
-import { CountingRelay, type Traffic } from './counting-relay.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { tokenOf } from '../../src/cli/fleet/machines/admin-tokens.ts';
+import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.ts';
+import { portOf } from '../../src/cli/shared/fleet-file/fleet-schema.ts';
+import { caFile, logFolder } from '../../src/cli/shared/fleet-folder/paths.ts';
+import { addRecords, tokenRelease } from '../long-log.ts';
+import { type OneReplica, withOneReplica } from '../one-replica.ts';
+import { print } from '../rpc/comparisons.ts';
+import { inRounds, type Result, type Rounds } from '../rpc/rounds.ts';
+import { type Bench, scaled } from './bench.ts';
+import { type Cost, costOfNode } from './command.ts';
+import { CountingRelay, type Traffic } from './counting-relay.ts';
 
 const MAX_ROUNDS = 3;
 /** Milliseconds that part the times of two records. */

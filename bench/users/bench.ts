@@ -1,7 +1,7 @@
 // The inputs that all parts of `npm run bench` share.
 import { createHash } from 'node:crypto';
-import type { Schedule } from '../rpc/rounds.js';
-import type { Servers } from '../rpc/servers.js';
+import type { Schedule } from '../rpc/rounds.ts';
+import type { Servers } from '../rpc/servers.ts';
 
 export interface Bench {
   /** An empty folder for this part. */

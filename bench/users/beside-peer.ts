@@ -1,10 +1,10 @@
 // Gives our service and upstream's the same calls, and prints the ratios of their CPU.
 import { resolve } from 'node:path';
-import { print } from '../rpc/comparisons.js';
-import { cpuDuring, inRounds, type Rounds } from '../rpc/rounds.js';
-import { CALLERS } from '../sizing/load.js';
-import { type Programs, UPSTREAM } from '../sizing/services.js';
-import { type Bench, scaled } from './bench.js';
+import { print } from '../rpc/comparisons.ts';
+import { cpuDuring, inRounds, type Rounds } from '../rpc/rounds.ts';
+import { CALLERS } from '../sizing/load.ts';
+import { type Programs, UPSTREAM } from '../sizing/services.ts';
+import { type Bench, scaled } from './bench.ts';
 
 export interface Pair<Service> {
   readonly ours: Service;

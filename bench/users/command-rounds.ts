@@ -1,10 +1,10 @@
 // Rounds of commands, which have a peak of memory beside their CPU time.
 import { join } from 'node:path';
-import { median } from '../median.js';
-import { print } from '../rpc/comparisons.js';
-import { inRounds, type Rounds, type Schedule } from '../rpc/rounds.js';
-import type { Bench } from './bench.js';
-import { type Cost, costOfNode } from './command.js';
+import { median } from '../median.ts';
+import { print } from '../rpc/comparisons.ts';
+import { inRounds, type Rounds, type Schedule } from '../rpc/rounds.ts';
+import type { Bench } from './bench.ts';
+import { type Cost, costOfNode } from './command.ts';
 
 /** The large input is this many times the small one, and so may cost this many times as much. */
 export const GROWTH = 10;

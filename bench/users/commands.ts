@@ -2,16 +2,16 @@
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { recordingJson } from '../../src/attestation/recording.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { print } from '../rpc/comparisons.js';
-import { inRounds } from '../rpc/rounds.js';
-import type { Bench } from './bench.js';
-import { printGrowth } from './beside-peer.js';
-import { costOfNode } from './command.js';
-import { Hardware, KMS_ROOT, type Machine, withEvents } from './hardware.js';
+import { recordingJson } from '../../src/attestation/recording.ts';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { print } from '../rpc/comparisons.ts';
+import { inRounds } from '../rpc/rounds.ts';
+import type { Bench } from './bench.ts';
+import { printGrowth } from './beside-peer.ts';
+import { costOfNode } from './command.ts';
+import { Hardware, KMS_ROOT, type Machine, withEvents } from './hardware.ts';
 
 const NODE = 'node -e 0';
 const MAX_TIMES_NODE: Readonly<Record<string, number>> = { 'dstack verify': 8 };

@@ -1,14 +1,14 @@
 // The part `fleet`: the commands of a practice fleet that names many applications.
 import { appendFileSync, closeSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { PracticeFleet } from '../../src/cli/dev/practice-fleet.js';
-import { createWorkspace } from '../../src/cli/dev/workspace.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import type { Schedule } from '../rpc/rounds.js';
-import { type Bench, scaled } from './bench.js';
-import type { Cost } from './command.js';
-import { commandRounds, costOfDstack, GROWTH, printGrowth, scheduleOfCommands } from './command-rounds.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { PracticeFleet } from '../../src/cli/dev/practice-fleet.ts';
+import { createWorkspace } from '../../src/cli/dev/workspace.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import type { Schedule } from '../rpc/rounds.ts';
+import { type Bench, scaled } from './bench.ts';
+import type { Cost } from './command.ts';
+import { commandRounds, costOfDstack, GROWTH, printGrowth, scheduleOfCommands } from './command-rounds.ts';
 
 /** For a command whose repetition finds its work done. */
 const ONCE: Schedule = { warmUp: 0, rounds: 1 };

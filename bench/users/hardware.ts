@@ -2,21 +2,21 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { type DevelopmentPlatform, imageOf } from '../../src/cli/dev/platforms.js';
-import { certificatePem } from '../../src/lib/x509/pem.js';
-import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../src/simulator/gcp/gcp-tdx-platform.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
-import { createDevelopmentNitroTpm } from '../../src/simulator/nitro/nitro-tpm-platform.js';
-import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.js';
-import { createDevelopmentSnp } from '../../src/simulator/snp/snp-platform.js';
-import { createDevelopmentTdxPki, type DevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
-import { createDevelopmentTpmPki } from '../../src/simulator/tpm/tpm-pki.js';
-import { platformOf } from '../fleet.js';
-import { type Pccs, startPccs } from '../pccs.js';
-import type { Draws } from './bench.js';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { type DevelopmentPlatform, imageOf } from '../../src/cli/dev/platforms.ts';
+import { certificatePem } from '../../src/lib/x509/pem.ts';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.ts';
+import { createDevelopmentGcpTdx } from '../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.ts';
+import { createDevelopmentNitroTpm } from '../../src/simulator/nitro/nitro-tpm-platform.ts';
+import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.ts';
+import { createDevelopmentSnp } from '../../src/simulator/snp/snp-platform.ts';
+import { createDevelopmentTdxPki, type DevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.ts';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.ts';
+import { createDevelopmentTpmPki } from '../../src/simulator/tpm/tpm-pki.ts';
+import { platformOf } from '../fleet.ts';
+import { type Pccs, startPccs } from '../pccs.ts';
+import type { Draws } from './bench.ts';
 
 export const PLATFORMS: Readonly<Record<DevelopmentPlatform, string>> = {
   tdx: 'TDX',

@@ -2,22 +2,22 @@
 import { randomBytes } from 'node:crypto';
 // The newest release of that package verifies in JavaScript, and is much slower.
 import dcapQvl from 'dcap-qvl-fastest';
-import type * as Verify from '../../src/attestation/index.js';
-import { recordingJson } from '../../src/attestation/recording.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.js';
-import { BoundedMap } from '../../src/lib/async/bounded-map.js';
-import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.js';
-import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { print } from '../rpc/comparisons.js';
-import { inRounds } from '../rpc/rounds.js';
-import { type Bench, scaled } from './bench.js';
-import { cpuOfEach } from './beside-peer.js';
-import { Hardware, KMS_ROOT, type Machine, PLATFORMS, withEvents } from './hardware.js';
-import { importIn, userProject } from './project.js';
-import { signatureChecks } from './signatures.js';
-import { capturedSample, generatedSample, type TdxSample } from './tdx-sample.js';
+import type * as Verify from '../../src/attestation/index.ts';
+import { recordingJson } from '../../src/attestation/recording.ts';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.ts';
+import { BoundedMap } from '../../src/lib/async/bounded-map.ts';
+import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.ts';
+import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { print } from '../rpc/comparisons.ts';
+import { inRounds } from '../rpc/rounds.ts';
+import { type Bench, scaled } from './bench.ts';
+import { cpuOfEach } from './beside-peer.ts';
+import { Hardware, KMS_ROOT, type Machine, PLATFORMS, withEvents } from './hardware.ts';
+import { importIn, userProject } from './project.ts';
+import { signatureChecks } from './signatures.ts';
+import { capturedSample, generatedSample, type TdxSample } from './tdx-sample.ts';
 
 type Library = typeof Verify;
 

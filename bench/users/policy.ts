@@ -1,13 +1,13 @@
 // The part `policy`: edits of a policy file with many applications, and the policy service that takes them up.
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { opened } from '../../src/cli/dev/responses.js';
-import { print } from '../rpc/comparisons.js';
-import { cpuDuring, inRounds } from '../rpc/rounds.js';
-import { type Bench, type Draws, scaled } from './bench.js';
-import type { Cost } from './command.js';
-import { commandRounds, costOfDstack, GROWTH, printGrowth, scheduleOfCommands } from './command-rounds.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { opened } from '../../src/cli/dev/responses.ts';
+import { print } from '../rpc/comparisons.ts';
+import { cpuDuring, inRounds } from '../rpc/rounds.ts';
+import { type Bench, type Draws, scaled } from './bench.ts';
+import type { Cost } from './command.ts';
+import { commandRounds, costOfDstack, GROWTH, printGrowth, scheduleOfCommands } from './command-rounds.ts';
 
 /** Of the CPU and of the memory that the other version needs. */
 const MAX_SHARE = 0.5;

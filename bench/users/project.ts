@@ -4,8 +4,8 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import { CHECKOUT } from '../rpc/servers.js';
-import type { Bench } from './bench.js';
+import { CHECKOUT } from '../rpc/servers.ts';
+import type { Bench } from './bench.ts';
 
 /** @returns the folder of a user's project, which has installed `dstack-node` and the packed TypeScript SDK */
 export async function userProject({ directory, installed }: Bench): Promise<string> {

@@ -1,11 +1,11 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { collateralJson } from '../../src/attestation/dcap/collateral-format.js';
-import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
-import { createDevelopmentQuoter } from '../../src/simulator/tdx/tdx-quote.js';
-import { DevelopmentTrustDomain } from '../../src/simulator/tdx/trust-domain.js';
-import { CHECKOUT } from '../rpc/servers.js';
+import { collateralJson } from '../../src/attestation/dcap/collateral-format.ts';
+import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.ts';
+import { createDevelopmentQuoter } from '../../src/simulator/tdx/tdx-quote.ts';
+import { DevelopmentTrustDomain } from '../../src/simulator/tdx/trust-domain.ts';
+import { CHECKOUT } from '../rpc/servers.ts';
 
 const CAPTURES = process.env['DSTACK_VECTORS'] || join(CHECKOUT, '../shared/vectors');
 const NOW = 1_752_919_000;

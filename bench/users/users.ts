@@ -1,25 +1,25 @@
 // `npm run bench`: the CPU of everything that users call, each beside its peer.
 import { mkdtempSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { installedPackage } from '../installed-package.js';
-import { CHECKOUT, Servers } from '../rpc/servers.js';
-import { type Bench, Draws } from './bench.js';
+import { installedPackage } from '../installed-package.ts';
+import { CHECKOUT, Servers } from '../rpc/servers.ts';
+import { type Bench, Draws } from './bench.ts';
 
 type Part = () => Promise<{ readonly bench: (inputs: Bench) => Promise<void> }>;
 
 const PARTS: Readonly<Record<string, Part>> = {
-  libraries: () => import('./libraries.js'),
-  agent: () => import('./agent.js'),
-  kms: () => import('./kms.js'),
-  verifier: () => import('./verifier.js'),
-  commands: () => import('./commands.js'),
-  audit: () => import('./audit.js'),
-  sdk: () => import('./sdk.js'),
-  'sdk-python': () => import('./sdk/python.js'),
-  'sdk-rust': () => import('./sdk/rust.js'),
-  'sdk-tls': () => import('./sdk/tls.js'),
-  policy: () => import('./policy.js'),
-  fleet: () => import('./fleet.js'),
+  libraries: () => import('./libraries.ts'),
+  agent: () => import('./agent.ts'),
+  kms: () => import('./kms.ts'),
+  verifier: () => import('./verifier.ts'),
+  commands: () => import('./commands.ts'),
+  audit: () => import('./audit.ts'),
+  sdk: () => import('./sdk.ts'),
+  'sdk-python': () => import('./sdk/python.ts'),
+  'sdk-rust': () => import('./sdk/rust.ts'),
+  'sdk-tls': () => import('./sdk/tls.ts'),
+  policy: () => import('./policy.ts'),
+  fleet: () => import('./fleet.ts'),
 };
 
 export interface UsersOptions {

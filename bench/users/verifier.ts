@@ -1,15 +1,15 @@
 // The Verifier service judges a new quote of a known machine.
 import { randomBytes } from 'node:crypto';
 import { Agent } from 'node:http';
-import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../src/lib/crypto/report-data.js';
-import { from, KEEP_ALIVE, post } from '../sizing/calls.js';
-import { type Listening, verifierStarter } from '../sizing/services.js';
-import { expectationsOf, UPSTREAM_WAY, type Way, WAYS } from '../verify-requests.js';
-import type { Bench } from './bench.js';
-import { besidePeer, printGrowth, type Row, startBoth } from './beside-peer.js';
-import { Hardware, type Machine, PLATFORMS, withEvents } from './hardware.js';
-import { signatureChecks, type SignatureCounts } from './signatures.js';
+import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../../src/lib/crypto/report-data.ts';
+import { from, KEEP_ALIVE, post } from '../sizing/calls.ts';
+import { type Listening, verifierStarter } from '../sizing/services.ts';
+import { expectationsOf, UPSTREAM_WAY, type Way, WAYS } from '../verify-requests.ts';
+import type { Bench } from './bench.ts';
+import { besidePeer, printGrowth, type Row, startBoth } from './beside-peer.ts';
+import { Hardware, type Machine, PLATFORMS, withEvents } from './hardware.ts';
+import { signatureChecks, type SignatureCounts } from './signatures.ts';
 
 const SIGNATURES: Readonly<Record<DevelopmentPlatform, SignatureCounts>> = {
   tdx: { p256: 1 },

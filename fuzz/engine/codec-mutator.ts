@@ -1,5 +1,5 @@
-import type { StructuredMutator } from './target.js';
-import { mutateTree, type Tree } from './tree.js';
+import type { StructuredMutator } from './target.ts';
+import { mutateTree, type Tree } from './tree.ts';
 
 /**
  * Returns a mutator that decodes the input, changes one value and encodes it again: lengths and counts stay consistent,

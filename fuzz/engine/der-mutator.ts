@@ -1,6 +1,6 @@
-import { DerError, readTlv } from '../../src/lib/encoding/der.js';
-import { tlv } from '../../src/lib/encoding/der-write.js';
-import type { RandomSource, StructuredMutator } from './target.js';
+import { DerError, readTlv } from '../../src/lib/encoding/der.ts';
+import { tlv } from '../../src/lib/encoding/der-write.ts';
+import type { RandomSource, StructuredMutator } from './target.ts';
 
 /** A DER value: its content, or its children if it is constructed. */
 interface DerTree {

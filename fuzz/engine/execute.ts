@@ -1,5 +1,5 @@
-import { DstackError } from '../../src/lib/errors/base.js';
-import type { Target } from './target.js';
+import { DstackError } from '../../src/lib/errors/base.ts';
+import type { Target } from './target.ts';
 
 /** Outcome of running one input. */
 export type Outcome =

@@ -1,6 +1,6 @@
 import type { LoadHookSync } from 'node:module';
 import { parseAst } from 'vite';
-import { branchesOf, literalsOf } from './syntax.js';
+import { branchesOf, literalsOf } from './syntax.ts';
 
 /** Loader hook: every module of `dist/src` counts the branches it takes in `globalThis.fuzzEdges`. */
 export const load: LoadHookSync = (url, context, nextLoad) => {

@@ -1,4 +1,4 @@
-import type { RandomSource, Target } from './target.js';
+import type { RandomSource, Target } from './target.ts';
 
 const INTERESTING = [
   0, 1, 2, 0x7f, 0x80, 0xff, 0x100, 0x7fff, 0x8000, 0xffff, 0x1_0000, 0x7fff_ffff, 0x8000_0000, 0xffff_fffe,

@@ -1,5 +1,5 @@
-import { DstackError } from '../../src/lib/errors/base.js';
-import { check } from './target.js';
+import { DstackError } from '../../src/lib/errors/base.ts';
+import { check } from './target.ts';
 
 export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a, b) === 0;

@@ -1,4 +1,4 @@
-import type { RandomSource } from './target.js';
+import type { RandomSource } from './target.ts';
 
 /** A generator of 32-bit numbers (a Weyl sequence with mixed terms); the same `seed` gives the same sequence. */
 export function createRandom(seed: number): RandomSource {

@@ -1,13 +1,13 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type Coverage, createCoverage, literalDictionary } from './coverage.js';
-import { type CorpusFile, KEPT, minimise, readCorpus, replaceCorpus, writeInput } from './corpus.js';
-import { execute, signatureOf } from './execute.js';
-import { liveBytes } from './heap.js';
-import type { FuzzOrder, FuzzReport, FuzzSummary } from './messages.js';
-import { type Mutants, mutate } from './mutate.js';
-import { createRandom } from './random.js';
-import { openSlot, type Slot } from './slot.js';
-import type { RandomSource, Target } from './target.js';
+import { type Coverage, createCoverage, literalDictionary } from './coverage.ts';
+import { type CorpusFile, KEPT, minimise, readCorpus, replaceCorpus, writeInput } from './corpus.ts';
+import { execute, signatureOf } from './execute.ts';
+import { liveBytes } from './heap.ts';
+import type { FuzzOrder, FuzzReport, FuzzSummary } from './messages.ts';
+import { type Mutants, mutate } from './mutate.ts';
+import { createRandom } from './random.ts';
+import { openSlot, type Slot } from './slot.ts';
+import type { RandomSource, Target } from './target.ts';
 
 /** Bytes of inputs kept in memory; beyond it, new inputs replace old ones. */
 const MAX_KEPT_BYTES = 8 << 20;

@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads';
-import { writeInput } from './corpus.js';
-import type { FuzzOrder, FuzzReport, FuzzSummary } from './messages.js';
-import { openSlot } from './slot.js';
+import { writeInput } from './corpus.ts';
+import type { FuzzOrder, FuzzReport, FuzzSummary } from './messages.ts';
+import { openSlot } from './slot.ts';
 
 const WATCH_MS = 1000;
 /** Limits of the thread that runs inputs; decoders bounded by their input need a fraction of them. */

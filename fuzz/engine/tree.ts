@@ -1,4 +1,4 @@
-import type { RandomSource } from './target.js';
+import type { RandomSource } from './target.ts';
 
 /** A decoded document of JSON, MessagePack or CBOR: plain values, arrays, maps and byte strings. */
 export type Tree = unknown;

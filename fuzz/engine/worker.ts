@@ -2,10 +2,10 @@
 // one.
 import { registerHooks } from 'node:module';
 import { parentPort, workerData } from 'node:worker_threads';
-import { installCounters } from './coverage.js';
-import { load } from './instrument.js';
-import type { FuzzOrder, FuzzReport } from './messages.js';
-import type { Target } from './target.js';
+import { installCounters } from './coverage.ts';
+import { load } from './instrument.ts';
+import type { FuzzOrder, FuzzReport } from './messages.ts';
+import type { Target } from './target.ts';
 
 installCounters();
 registerHooks({ load });
@@ -14,5 +14,5 @@ const order = workerData as FuzzOrder;
 const tell = (report: FuzzReport): void => parentPort?.postMessage(report);
 const { target } = (await import(order.target)) as { readonly target: Target };
 // Imported only here, because it loads modules that must be instrumented first.
-const { FuzzSession } = await import('./session.js');
+const { FuzzSession } = await import('./session.ts');
 tell({ kind: 'done', summary: await new FuzzSession(target, order, tell).run() });

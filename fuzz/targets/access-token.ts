@@ -1,8 +1,8 @@
-import { ed25519Key } from '../../src/lib/crypto/ed25519.js';
-import { scopesOfToken } from '../../src/guest-agent/access-token.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { ed25519Key } from '../../src/lib/crypto/ed25519.ts';
+import { scopesOfToken } from '../../src/guest-agent/access-token.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const HEADER = 'eyJhbGciOiJFZERTQSIsInR5cCI6IkpXVCJ9';
 const refusals = new Set(['UNAUTHORIZED']);

@@ -1,7 +1,7 @@
-import { follow, NO_RECORDS, recordLine } from '../../src/kms/audit/chain.js';
-import { readSegment } from '../../src/kms/audit/segment.js';
-import { LogCheck } from '../../src/kms/audit/verify-log.js';
-import { check, type StructuredMutator, type Target } from '../engine/target.js';
+import { follow, NO_RECORDS, recordLine } from '../../src/kms/audit/chain.ts';
+import { readSegment } from '../../src/kms/audit/segment.ts';
+import { LogCheck } from '../../src/kms/audit/verify-log.ts';
+import { check, type StructuredMutator, type Target } from '../engine/target.ts';
 
 /** Changes a character, and links all records anew: whoever owns the disk can do that. */
 const mutateAndLink: StructuredMutator = (input, random) => {

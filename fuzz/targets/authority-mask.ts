@@ -1,8 +1,8 @@
-import { AuthorityMask } from '../../src/http/listen/authority-mask.js';
-import { isGrpcJava } from '../../src/http/listen/grpc-java.js';
-import { check, type Target } from '../engine/target.js';
-import { FLAG, FRAME, parseFrames, PREFACE } from '../wire/frames.js';
-import { freshHttp2, mutateFrames } from '../wire/http2.js';
+import { AuthorityMask } from '../../src/http/listen/authority-mask.ts';
+import { isGrpcJava } from '../../src/http/listen/grpc-java.ts';
+import { check, type Target } from '../engine/target.ts';
+import { FLAG, FRAME, parseFrames, PREFACE } from '../wire/frames.ts';
+import { freshHttp2, mutateFrames } from '../wire/http2.ts';
 
 /** A connection of grpc-java to a unix socket. The first byte gives the size of the pieces, as for `http2`. */
 export const target: Target = {

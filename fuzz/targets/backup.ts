@@ -1,6 +1,6 @@
-import { readBackup, writeBackup } from '../../src/kms/backup/backup-file.js';
-import { backupId, verifyBackup } from '../../src/kms/backup/signatures.js';
-import { check, type Target } from '../engine/target.js';
+import { readBackup, writeBackup } from '../../src/kms/backup/backup-file.ts';
+import { backupId, verifyBackup } from '../../src/kms/backup/signatures.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** Of `seed-version-1`, the only signed input. */
 const SIGNED = '2c9e80f4f13c90b45dd10a3e92cc4dc665cb004400298a56cd237bb345e1fd58';

@@ -1,7 +1,7 @@
-import { parseCcel } from '../../src/attestation/event-log/ccel.js';
-import { formatEventLog, parseEventLog } from '../../src/attestation/event-log/tdx-event-json.js';
-import { checkBounded } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parseCcel } from '../../src/attestation/event-log/ccel.ts';
+import { formatEventLog, parseEventLog } from '../../src/attestation/event-log/tdx-event-json.ts';
+import { checkBounded } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** ACPI CCEL tables. An event log read from one must also survive conversion to JSON and back. */
 export const target: Target = {

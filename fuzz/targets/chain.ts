@@ -1,18 +1,18 @@
-import { callInWords } from '../../src/cli/chain/call-words.js';
-import { readEvents } from '../../src/cli/chain/events.js';
-import { originOfBatch, readBatch } from '../../src/cli/chain/safe-batch.js';
-import { proposalIn } from '../../src/cli/chain/timelock.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { readJson } from '../../src/lib/encoding/json.js';
-import { printable } from '../../src/lib/encoding/printable.js';
-import { FormatError, tryRead } from '../../src/lib/errors/format-error.js';
-import { PolicyError } from '../../src/lib/errors/policy-error.js';
-import { type Hex, revertReason } from '../../src/kms/policy/chain/abi.js';
-import { epochCall, oldCall, type DecisionRequest } from '../../src/kms/policy/chain/requests.js';
-import { NoVote, readCall, readHeader, readQuantity } from '../../src/kms/policy/chain/votes.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { callInWords } from '../../src/cli/chain/call-words.ts';
+import { readEvents } from '../../src/cli/chain/events.ts';
+import { originOfBatch, readBatch } from '../../src/cli/chain/safe-batch.ts';
+import { proposalIn } from '../../src/cli/chain/timelock.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { readJson } from '../../src/lib/encoding/json.ts';
+import { printable } from '../../src/lib/encoding/printable.ts';
+import { FormatError, tryRead } from '../../src/lib/errors/format-error.ts';
+import { PolicyError } from '../../src/lib/errors/policy-error.ts';
+import { type Hex, revertReason } from '../../src/kms/policy/chain/abi.ts';
+import { epochCall, oldCall, type DecisionRequest } from '../../src/kms/policy/chain/requests.ts';
+import { NoVote, readCall, readHeader, readQuantity } from '../../src/kms/policy/chain/votes.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['BACKEND_ANSWER_INVALID']);
 const question: DecisionRequest = {

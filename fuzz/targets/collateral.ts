@@ -1,10 +1,10 @@
-import { parseCollateralJson } from '../../src/attestation/dcap/collateral-format.js';
-import { parseQeIdentity } from '../../src/attestation/dcap/qe-identity.js';
-import { parseTcbInfo } from '../../src/attestation/dcap/tcb-info.js';
-import { parseRecording, recordingJson } from '../../src/attestation/recording.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parseCollateralJson } from '../../src/attestation/dcap/collateral-format.ts';
+import { parseQeIdentity } from '../../src/attestation/dcap/qe-identity.ts';
+import { parseTcbInfo } from '../../src/attestation/dcap/tcb-info.ts';
+import { parseRecording, recordingJson } from '../../src/attestation/recording.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['COLLATERAL_ANSWER_INVALID', 'TCB_INFO_MALFORMED', 'QE_IDENTITY_MALFORMED']);
 

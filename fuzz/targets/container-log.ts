@@ -1,5 +1,5 @@
-import { ContainerLogDecoder } from '../../src/guest-agent/machine/container-log.js';
-import { check, type Target } from '../engine/target.js';
+import { ContainerLogDecoder } from '../../src/guest-agent/machine/container-log.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** The log of a container. However it is cut, the same bytes arrive, and the decoder keeps little of them. */
 export const target: Target = {

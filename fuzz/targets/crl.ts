@@ -1,6 +1,6 @@
-import { parseCrl } from '../../src/lib/x509/crl.js';
-import { mutateDer } from '../engine/der-mutator.js';
-import { check, type Target } from '../engine/target.js';
+import { parseCrl } from '../../src/lib/x509/crl.ts';
+import { mutateDer } from '../engine/der-mutator.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** Shortest revoked entry: a sequence of a serial and a date. */
 const MIN_ENTRY_BYTES = 18;

@@ -1,7 +1,7 @@
-import { CSR_CONFIRM, type Csr, decodeCsr, encodeCsrV2 } from '../../src/lib/x509/csr.js';
-import { throughCodec } from '../engine/codec-mutator.js';
-import { anyOf, sameBytes } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { CSR_CONFIRM, type Csr, decodeCsr, encodeCsrV2 } from '../../src/lib/x509/csr.ts';
+import { throughCodec } from '../engine/codec-mutator.ts';
+import { anyOf, sameBytes } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['INVALID_ARGUMENT']);
 

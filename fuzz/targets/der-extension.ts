@@ -1,11 +1,11 @@
-import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { claimsOfProof } from '../../src/lib/crypto/key-proof.js';
-import { readEvidence, readProof, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.js';
-import { certificateDistributionPoints } from '../../src/lib/x509/issuing-distribution-point.js';
-import { mutateDer } from '../engine/der-mutator.js';
-import { anyOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { claimsOfProof } from '../../src/lib/crypto/key-proof.ts';
+import { readEvidence, readProof, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.ts';
+import { certificateDistributionPoints } from '../../src/lib/x509/issuing-distribution-point.ts';
+import { mutateDer } from '../engine/der-mutator.ts';
+import { anyOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'CERTIFICATE_MALFORMED',

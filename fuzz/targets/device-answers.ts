@@ -1,7 +1,7 @@
-import { decodeAttestationAnswer, decodeBufferedAttestationAnswer } from '../../src/attester/nsm-answer.js';
-import { decodeQuoteResponse, parseQgsPort } from '../../src/attester/qgs-message.js';
-import { anyOf, checkBounded, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { decodeAttestationAnswer, decodeBufferedAttestationAnswer } from '../../src/attester/nsm-answer.ts';
+import { decodeQuoteResponse, parseQgsPort } from '../../src/attester/qgs-message.ts';
+import { anyOf, checkBounded, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['DEVICE_FAILED']);
 const MAX_PORT = 0xffff_ffff;

@@ -1,7 +1,7 @@
-import { type ComposeSource, readDockerCompose } from '../../src/cli/shared/compose/docker-compose.js';
-import { warningsOf } from '../../src/cli/shared/compose/warnings/all.js';
-import { isVariableName } from '../../src/lib/crypto/sealed-env/variables.js';
-import { check, type Target } from '../engine/target.js';
+import { type ComposeSource, readDockerCompose } from '../../src/cli/shared/compose/docker-compose.ts';
+import { warningsOf } from '../../src/cli/shared/compose/warnings/all.ts';
+import { isVariableName } from '../../src/lib/crypto/sealed-env/variables.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const WORDS = [
   '&a ',

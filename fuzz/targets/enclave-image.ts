@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
-import { EnclaveImageReader } from '../../src/attestation/launch/enclave-image.js';
-import { check, type StructuredMutator, type Target } from '../engine/target.js';
+import { EnclaveImageReader } from '../../src/attestation/launch/enclave-image.ts';
+import { check, type StructuredMutator, type Target } from '../engine/target.ts';
 
 const HEADER = 548;
 

@@ -1,10 +1,10 @@
-import { readResponse, recordsIn } from '../../src/kms/replicas/exchange-messages.js';
-import type { RootEpoch } from '../../src/kms/keys/root-keys.js';
-import { JsonFields } from '../../src/lib/encoding/json-fields.js';
-import { FormatError } from '../../src/lib/errors/format-error.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { readResponse, recordsIn } from '../../src/kms/replicas/exchange-messages.ts';
+import type { RootEpoch } from '../../src/kms/keys/root-keys.ts';
+import { JsonFields } from '../../src/lib/encoding/json-fields.ts';
+import { FormatError } from '../../src/lib/errors/format-error.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** A MAC needs no other part of a root. */
 const ROOT = { k256: { scalar: new Uint8Array(32).fill(7) } } as RootEpoch;

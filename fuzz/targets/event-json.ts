@@ -1,8 +1,8 @@
-import { formatEventLog, parseEventLog } from '../../src/attestation/event-log/tdx-event-json.js';
-import { formatRuntimeLogLine, parseRuntimeLog } from '../../src/attestation/event-log/runtime-log.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { formatEventLog, parseEventLog } from '../../src/attestation/event-log/tdx-event-json.ts';
+import { formatRuntimeLogLine, parseRuntimeLog } from '../../src/attestation/event-log/runtime-log.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['EVENT_LOG_MALFORMED']);
 

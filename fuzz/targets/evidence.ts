@@ -1,7 +1,7 @@
-import { unboundGpusIn } from '../../src/attestation/library/gpus.js';
-import { readEvidence } from '../../src/attestation/forms/read-evidence.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { check, type Target } from '../engine/target.js';
+import { unboundGpusIn } from '../../src/attestation/library/gpus.ts';
+import { readEvidence } from '../../src/attestation/forms/read-evidence.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** Evidence in the forms in which services hand it out: JSON answers, certificates, hex, base64, and the bytes. */
 export const target: Target = {

@@ -1,12 +1,12 @@
 import { crc32 } from 'node:zlib';
-import { ByteSource } from '../../src/attestation/launch/image-files/byte-source.js';
-import { EfiProgram } from '../../src/attestation/launch/image-files/efi-program.js';
-import { readFatFiles } from '../../src/attestation/launch/image-files/fat-files.js';
-import { gcpRegisters, readGcpDisk } from '../../src/attestation/launch/image-files/gcp-disk.js';
-import { readPartitionTable } from '../../src/attestation/launch/image-files/partition-table.js';
-import { stubEvents } from '../../src/attestation/launch/image-files/systemd-stub.js';
-import { anyOf, checkBounded, sameBytes } from '../engine/properties.js';
-import { check, type StructuredMutator, type Target } from '../engine/target.js';
+import { ByteSource } from '../../src/attestation/launch/image-files/byte-source.ts';
+import { EfiProgram } from '../../src/attestation/launch/image-files/efi-program.ts';
+import { readFatFiles } from '../../src/attestation/launch/image-files/fat-files.ts';
+import { gcpRegisters, readGcpDisk } from '../../src/attestation/launch/image-files/gcp-disk.ts';
+import { readPartitionTable } from '../../src/attestation/launch/image-files/partition-table.ts';
+import { stubEvents } from '../../src/attestation/launch/image-files/systemd-stub.ts';
+import { anyOf, checkBounded, sameBytes } from '../engine/properties.ts';
+import { check, type StructuredMutator, type Target } from '../engine/target.ts';
 
 const REFUSALS = new Set(['IMAGE_NOT_VERIFIABLE']);
 /** The seed's table has its header in the second sector, and its entries in the third. */

@@ -1,9 +1,9 @@
-import { parseGpuBootEvent } from '../../src/attestation/gpu/boot-event.js';
-import { parseBootRecord } from '../../src/attestation/gpu/boot-record.js';
-import { MAX_DEVICES } from '../../src/attestation/gpu/evidence.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parseGpuBootEvent } from '../../src/attestation/gpu/boot-event.ts';
+import { parseBootRecord } from '../../src/attestation/gpu/boot-record.ts';
+import { MAX_DEVICES } from '../../src/attestation/gpu/evidence.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'GPU_EVENT_MALFORMED',

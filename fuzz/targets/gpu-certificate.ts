@@ -1,9 +1,9 @@
-import { certifiedFirmware } from '../../src/attestation/gpu/fwid.js';
-import { modelOf } from '../../src/attestation/gpu/model.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { mutateDer } from '../engine/der-mutator.js';
-import { anyOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { certifiedFirmware } from '../../src/attestation/gpu/fwid.ts';
+import { modelOf } from '../../src/attestation/gpu/model.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { mutateDer } from '../engine/der-mutator.ts';
+import { anyOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'CERTIFICATE_MALFORMED',

@@ -1,8 +1,8 @@
-import { CertificateMemory } from '../../src/attestation/certificate-memory.js';
-import { verifyReference } from '../../src/attestation/gpu/reference.js';
-import { VerificationError } from '../../src/lib/errors/verification-error.js';
-import { developmentGpuRoots } from '../../src/simulator/gpu/gpu-pki.js';
-import { check, type Target } from '../engine/target.js';
+import { CertificateMemory } from '../../src/attestation/certificate-memory.ts';
+import { verifyReference } from '../../src/attestation/gpu/reference.ts';
+import { VerificationError } from '../../src/lib/errors/verification-error.ts';
+import { developmentGpuRoots } from '../../src/simulator/gpu/gpu-pki.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** Of the one signed document in the corpus (notes/gpu-evidence.md section 4.4). */
 const DIGEST = '949bc3b77b22c287fa0239f384c6c99a820542e4da5d29fd7f3e3ba48661ce3c4a093ccd7aacf68391f1a8ac6243342c';

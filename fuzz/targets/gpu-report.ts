@@ -1,12 +1,12 @@
-import { gpusInAnswer } from '../../src/attestation/library/gpus.js';
-import { parseGpuBundle } from '../../src/attestation/gpu/evidence.js';
-import { readOpaqueData } from '../../src/attestation/gpu/opaque-data.js';
-import { referencesOf } from '../../src/attestation/gpu/report-fields.js';
-import { parseReport, readMeasurements } from '../../src/attestation/gpu/report.js';
-import { VerifyInputError } from '../../src/lib/errors/verify-input-error.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, checkBounded } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { gpusInAnswer } from '../../src/attestation/library/gpus.ts';
+import { parseGpuBundle } from '../../src/attestation/gpu/evidence.ts';
+import { readOpaqueData } from '../../src/attestation/gpu/opaque-data.ts';
+import { referencesOf } from '../../src/attestation/gpu/report-fields.ts';
+import { parseReport, readMeasurements } from '../../src/attestation/gpu/report.ts';
+import { VerifyInputError } from '../../src/lib/errors/verify-input-error.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, checkBounded } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'GPU_EVIDENCE_MALFORMED',

@@ -1,19 +1,19 @@
-import { machineShapeOf } from '../../src/attestation/launch/acpi/shape.js';
-import { acpiTables } from '../../src/attestation/launch/acpi/tables.js';
-import { readTdxFirmware } from '../../src/attestation/launch/image-files/firmware.js';
-import { kernelDigest } from '../../src/attestation/launch/image-files/kernel.js';
-import { gcpUkiDigest } from '../../src/attestation/launch/gcp-kernel.js';
-import { parseAwsMeasurement } from '../../src/attestation/launch/nitro-tpm-launch.js';
-import { sha384 } from '../../src/attestation/launch/sha384.js';
-import { snpLaunchDigest } from '../../src/attestation/launch/snp-digest.js';
-import { parseSnpImage, parseSnpMeasurement } from '../../src/attestation/launch/snp-document.js';
-import { parseFirmwareMemory, tdHob } from '../../src/attestation/launch/td-hob.js';
-import { parseTdxImage, tdxImageOf } from '../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../src/attestation/launch/tdx-registers.js';
-import { vmConfigFields } from '../../src/attestation/evidence/vm-config.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { machineShapeOf } from '../../src/attestation/launch/acpi/shape.ts';
+import { acpiTables } from '../../src/attestation/launch/acpi/tables.ts';
+import { readTdxFirmware } from '../../src/attestation/launch/image-files/firmware.ts';
+import { kernelDigest } from '../../src/attestation/launch/image-files/kernel.ts';
+import { gcpUkiDigest } from '../../src/attestation/launch/gcp-kernel.ts';
+import { parseAwsMeasurement } from '../../src/attestation/launch/nitro-tpm-launch.ts';
+import { sha384 } from '../../src/attestation/launch/sha384.ts';
+import { snpLaunchDigest } from '../../src/attestation/launch/snp-digest.ts';
+import { parseSnpImage, parseSnpMeasurement } from '../../src/attestation/launch/snp-document.ts';
+import { parseFirmwareMemory, tdHob } from '../../src/attestation/launch/td-hob.ts';
+import { parseTdxImage, tdxImageOf } from '../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../src/attestation/launch/tdx-registers.ts';
+import { vmConfigFields } from '../../src/attestation/evidence/vm-config.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'ACPI_TABLES_NOT_COMPUTABLE',

@@ -1,9 +1,9 @@
 import { decode, encode } from '@msgpack/msgpack';
-import { decodeV1 } from '../../src/attestation/wire/v1-read.js';
-import { encodeV1 } from '../../src/attestation/wire/v1-write.js';
-import { throughCodec } from '../engine/codec-mutator.js';
-import { sameBytes } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { decodeV1 } from '../../src/attestation/wire/v1-read.ts';
+import { encodeV1 } from '../../src/attestation/wire/v1-write.ts';
+import { throughCodec } from '../engine/codec-mutator.ts';
+import { sameBytes } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /**
  * Versioned attestations V1. Integers and lengths may use longer forms than necessary, so stability is checked on

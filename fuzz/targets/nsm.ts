@@ -1,12 +1,12 @@
 import { decode, encode, Tagged } from 'cborg';
-import { splitCoseSign1 } from '../../src/attestation/nitro/cose-sign1.js';
-import { parseNsmDocument } from '../../src/attestation/nitro/document.js';
-import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.js';
-import { cborArray, cborBytes, cborMap } from '../../src/lib/encoding/cbor-write.js';
-import { throughCodec } from '../engine/codec-mutator.js';
-import { checkBounded, sameBytes } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
-import { mutateTree, type Tree } from '../engine/tree.js';
+import { splitCoseSign1 } from '../../src/attestation/nitro/cose-sign1.ts';
+import { parseNsmDocument } from '../../src/attestation/nitro/document.ts';
+import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.ts';
+import { cborArray, cborBytes, cborMap } from '../../src/lib/encoding/cbor-write.ts';
+import { throughCodec } from '../engine/codec-mutator.ts';
+import { checkBounded, sameBytes } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
+import { mutateTree, type Tree } from '../engine/tree.ts';
 
 const CBOR = { useMaps: true, tags: Tagged.preserve(18) };
 

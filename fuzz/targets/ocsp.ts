@@ -1,7 +1,7 @@
-import { parseOcspResponse } from '../../src/lib/x509/ocsp.js';
-import { mutateDer } from '../engine/der-mutator.js';
-import { checkBounded } from '../engine/properties.js';
-import type { Target } from '../engine/target.js';
+import { parseOcspResponse } from '../../src/lib/x509/ocsp.ts';
+import { mutateDer } from '../engine/der-mutator.ts';
+import { checkBounded } from '../engine/properties.ts';
+import type { Target } from '../engine/target.ts';
 
 /** Answers of OCSP services. */
 export const target: Target = {

@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
-import { parseProxyHeader } from '../../src/http/listen/proxy-header.js';
-import { check, type Target } from '../engine/target.js';
+import { parseProxyHeader } from '../../src/http/listen/proxy-header.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** The PROXY protocol header of a load balancer. */
 export const target: Target = {

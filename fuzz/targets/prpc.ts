@@ -1,13 +1,13 @@
-import { GetTlsKeyArgsSchema, SignRequestSchema } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { SignCertRequestSchema } from '../../gen/dstack/kms/v1/kms_pb.js';
-import { decodePrpcBinary } from '../../src/http/prpc/decode-request.js';
-import { decodePrpcJson } from '../../src/http/prpc/decode-json.js';
-import { decodePrpcQuery } from '../../src/http/prpc/decode-query.js';
-import { encodePrpcJson } from '../../src/http/prpc/encode-json.js';
-import { withOwnNumbers } from '../../src/http/prpc/upstream-numbers.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { GetTlsKeyArgsSchema, SignRequestSchema } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { SignCertRequestSchema } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import { decodePrpcBinary } from '../../src/http/prpc/decode-request.ts';
+import { decodePrpcJson } from '../../src/http/prpc/decode-json.ts';
+import { decodePrpcQuery } from '../../src/http/prpc/decode-query.ts';
+import { encodePrpcJson } from '../../src/http/prpc/encode-json.ts';
+import { withOwnNumbers } from '../../src/http/prpc/upstream-numbers.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['INVALID_ARGUMENT']);
 /** Together they contain every kind of field that requests use. */

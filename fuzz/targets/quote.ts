@@ -1,9 +1,9 @@
-import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.js';
-import { parseQuote } from '../../src/attestation/tdx/quote.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { parsePemChain } from '../../src/lib/x509/pem.js';
-import { sameBytes } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.ts';
+import { parseQuote } from '../../src/attestation/tdx/quote.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { parsePemChain } from '../../src/lib/x509/pem.ts';
+import { sameBytes } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const PEM_CHAIN = 5;
 const MAX_CHAIN = 8;

@@ -1,8 +1,8 @@
-import type { Attestation } from '../../src/attestation/evidence/attestation.js';
-import { decodeV0, encodeV0 } from '../../src/attestation/wire/v0.js';
-import { throughCodec } from '../engine/codec-mutator.js';
-import { sameBytes } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import type { Attestation } from '../../src/attestation/evidence/attestation.ts';
+import { decodeV0, encodeV0 } from '../../src/attestation/wire/v0.ts';
+import { throughCodec } from '../engine/codec-mutator.ts';
+import { sameBytes } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /**
  * Versioned attestations V0. SCALE has a single encoding for every value, so encoding an accepted input must give the

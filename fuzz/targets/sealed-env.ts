@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import { parseValueRule } from '../../src/lib/crypto/sealed-env/value-rule.js';
-import { decodeEnvelope } from '../../src/lib/crypto/sealed-env/envelope.js';
-import { decodeVariables, encodeVariables } from '../../src/lib/crypto/sealed-env/variables.js';
-import { parseDotenv } from '../../src/lib/encoding/dotenv.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parseValueRule } from '../../src/lib/crypto/sealed-env/value-rule.ts';
+import { decodeEnvelope } from '../../src/lib/crypto/sealed-env/envelope.ts';
+import { decodeVariables, encodeVariables } from '../../src/lib/crypto/sealed-env/variables.ts';
+import { parseDotenv } from '../../src/lib/encoding/dotenv.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['FORMAT_INVALID']);
 

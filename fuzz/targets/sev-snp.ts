@@ -1,13 +1,13 @@
-import { readCertificate } from '../../src/attestation/sev-snp/certificates.js';
-import { parseCertificateTable } from '../../src/attestation/sev-snp/certificate-table.js';
-import { keyProviderInfoOf, parseMrConfig } from '../../src/attestation/sev-snp/mr-config.js';
-import { parseSnpReport } from '../../src/attestation/sev-snp/report.js';
-import { readSnpTcbRequirements } from '../../src/attestation/sev-snp/tcb-requirements.js';
-import { readJson } from '../../src/lib/encoding/json.js';
-import { readCertificateFile } from '../../src/lib/x509/certificate-file.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { check, type Target } from '../engine/target.js';
+import { readCertificate } from '../../src/attestation/sev-snp/certificates.ts';
+import { parseCertificateTable } from '../../src/attestation/sev-snp/certificate-table.ts';
+import { keyProviderInfoOf, parseMrConfig } from '../../src/attestation/sev-snp/mr-config.ts';
+import { parseSnpReport } from '../../src/attestation/sev-snp/report.ts';
+import { readSnpTcbRequirements } from '../../src/attestation/sev-snp/tcb-requirements.ts';
+import { readJson } from '../../src/lib/encoding/json.ts';
+import { readCertificateFile } from '../../src/lib/x509/certificate-file.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'SNP_CERTIFICATES_MALFORMED',

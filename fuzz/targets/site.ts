@@ -1,9 +1,9 @@
-import { certificatesInList } from '../../src/attestation/forms/ingress-list.js';
-import { siteIn } from '../../src/attestation/forms/site.js';
-import { jsonIn } from '../../src/attestation/forms/unwrap.js';
-import { statedData } from '../../src/attestation/verdict/site.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { check, type Target } from '../engine/target.js';
+import { certificatesInList } from '../../src/attestation/forms/ingress-list.ts';
+import { siteIn } from '../../src/attestation/forms/site.ts';
+import { jsonIn } from '../../src/attestation/forms/unwrap.ts';
+import { statedData } from '../../src/attestation/verdict/site.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const FOLDER = 'https://app.example.com/evidences/';
 

@@ -1,5 +1,5 @@
-import { TarReader } from '../../src/lib/encoding/tar.js';
-import { check, type StructuredMutator, type Target } from '../engine/target.js';
+import { TarReader } from '../../src/lib/encoding/tar.ts';
+import { check, type StructuredMutator, type Target } from '../engine/target.ts';
 
 const BLOCK = 512;
 

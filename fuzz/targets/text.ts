@@ -1,16 +1,16 @@
 import { isDeepStrictEqual } from 'node:util';
-import { readToml } from '../../src/lib/config/toml.js';
-import { readHex } from '../../src/lib/encoding/hex.js';
-import { readHost } from '../../src/lib/encoding/host.js';
-import { readJson, reportRepeats } from '../../src/lib/encoding/json.js';
-import { parseBoundedJson } from '../../src/lib/encoding/json-limits.js';
-import { jsonMemberText } from '../../src/lib/encoding/json-member.js';
-import { unwrapResponse } from '../../src/lib/encoding/saved-response.js';
-import { decodeText } from '../../src/lib/encoding/text.js';
-import { readTime } from '../../src/lib/encoding/time.js';
-import { mutateJson } from '../engine/codec-mutator.js';
-import { anyOf, textOf } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { readToml } from '../../src/lib/config/toml.ts';
+import { readHex } from '../../src/lib/encoding/hex.ts';
+import { readHost } from '../../src/lib/encoding/host.ts';
+import { readJson, reportRepeats } from '../../src/lib/encoding/json.ts';
+import { parseBoundedJson } from '../../src/lib/encoding/json-limits.ts';
+import { jsonMemberText } from '../../src/lib/encoding/json-member.ts';
+import { unwrapResponse } from '../../src/lib/encoding/saved-response.ts';
+import { decodeText } from '../../src/lib/encoding/text.ts';
+import { readTime } from '../../src/lib/encoding/time.ts';
+import { mutateJson } from '../engine/codec-mutator.ts';
+import { anyOf, textOf } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set(['FORMAT_INVALID']);
 const ignore = (): void => {};

@@ -1,9 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { parseTpmLog } from '../../src/attestation/event-log/tpm-log.js';
-import { parseTpmAttest } from '../../src/attestation/tpm/attest.js';
-import { checkTpmSignature } from '../../src/attestation/tpm/signature.js';
-import { anyOf, checkBounded } from '../engine/properties.js';
-import { check, type Target } from '../engine/target.js';
+import { parseTpmLog } from '../../src/attestation/event-log/tpm-log.ts';
+import { parseTpmAttest } from '../../src/attestation/tpm/attest.ts';
+import { checkTpmSignature } from '../../src/attestation/tpm/signature.ts';
+import { anyOf, checkBounded } from '../engine/properties.ts';
+import { check, type Target } from '../engine/target.ts';
 
 const refusals = new Set([
   'TPM_ATTEST_MALFORMED',

@@ -1,7 +1,7 @@
-import { parseReferenceXml, readReference } from '../../src/attestation/gpu/reference.js';
-import { parseXml, type XmlElement } from '../../src/lib/encoding/xml.js';
-import { canonicalXml } from '../../src/lib/encoding/xml-canonical.js';
-import { check, type Target } from '../engine/target.js';
+import { parseReferenceXml, readReference } from '../../src/attestation/gpu/reference.ts';
+import { parseXml, type XmlElement } from '../../src/lib/encoding/xml.ts';
+import { canonicalXml } from '../../src/lib/encoding/xml-canonical.ts';
+import { check, type Target } from '../engine/target.ts';
 
 /** Reference measurements of GPUs: XML, its canonical form, and what is read from it. */
 export const target: Target = {

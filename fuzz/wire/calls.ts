@@ -1,4 +1,4 @@
-import type { RandomSource } from '../engine/target.js';
+import type { RandomSource } from '../engine/target.ts';
 
 /** A request in a form that HTTP/1.1 and HTTP/2 can both carry. */
 export interface WireCall {

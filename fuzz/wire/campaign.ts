@@ -1,13 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { readCorpus, writeInput } from '../engine/corpus.js';
-import { mutate } from '../engine/mutate.js';
-import { createRandom } from '../engine/random.js';
-import { culpritOf } from './culprit.js';
-import type { Condition } from './kinds.js';
-import type { WireOrder, WireResult } from './order.js';
-import { play } from './play.js';
-import { settled, startSubject, type Subject } from './process.js';
-import { HEALTHY } from './protocols.js';
+import { readCorpus, writeInput } from '../engine/corpus.ts';
+import { mutate } from '../engine/mutate.ts';
+import { createRandom } from '../engine/random.ts';
+import { culpritOf } from './culprit.ts';
+import type { Condition } from './kinds.ts';
+import type { WireOrder, WireResult } from './order.ts';
+import { play } from './play.ts';
+import { settled, startSubject, type Subject } from './process.ts';
+import { HEALTHY } from './protocols.ts';
 
 /** Concurrent connections. */
 const LANES = 48;

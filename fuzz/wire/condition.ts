@@ -1,6 +1,6 @@
 import { readdirSync, readlinkSync } from 'node:fs';
-import { liveBytes } from '../engine/heap.js';
-import type { Condition } from './kinds.js';
+import { liveBytes } from '../engine/heap.ts';
+import type { Condition } from './kinds.ts';
 
 /** Reports the condition of this process whenever the parent asks, and exits with the parent. */
 export function answerHow(): void {

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { WireOrder } from './order.js';
-import { play } from './play.js';
-import { startSubject, type Subject } from './process.js';
-import { HEALTHY } from './protocols.js';
+import type { WireOrder } from './order.ts';
+import { play } from './play.ts';
+import { startSubject, type Subject } from './process.ts';
+import { HEALTHY } from './protocols.ts';
 
 /** Milliseconds that a process that no longer answers has to end. */
 const END_MS = 5000;

@@ -1,5 +1,5 @@
-import type { RandomSource } from '../engine/target.js';
-import type { WireCall } from './calls.js';
+import type { RandomSource } from '../engine/target.ts';
+import type { WireCall } from './calls.ts';
 
 /** First bytes of the representations of a header field (RFC 7541 section 6). */
 const LITERAL = 0x00;

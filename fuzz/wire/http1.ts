@@ -1,5 +1,5 @@
-import type { RandomSource, StructuredMutator } from '../engine/target.js';
-import { anyCall, type WireCall } from './calls.js';
+import type { RandomSource, StructuredMutator } from '../engine/target.ts';
+import { anyCall, type WireCall } from './calls.ts';
 
 type Headers = (readonly [name: string, value: string])[];
 

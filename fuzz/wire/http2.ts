@@ -1,8 +1,8 @@
-import type { RandomSource, StructuredMutator } from '../engine/target.js';
-import { anyCall } from './calls.js';
-import { FLAG, FRAME, type Frame, frame, frameBytes, number32, parseFrames, PREFACE } from './frames.js';
-import { headerBlock } from './hpack.js';
-import { signatureOfText } from './http1.js';
+import type { RandomSource, StructuredMutator } from '../engine/target.ts';
+import { anyCall } from './calls.ts';
+import { FLAG, FRAME, type Frame, frame, frameBytes, number32, parseFrames, PREFACE } from './frames.ts';
+import { headerBlock } from './hpack.ts';
+import { signatureOfText } from './http1.ts';
 
 const STREAMS = [0, 1, 2, 3, 5, 0x7fff_ffff, 0x8000_0001];
 const ERROR_CODES = [0, 1, 2, 3, 7, 8, 11, 13, 0xffff_ffff];

@@ -1,5 +1,5 @@
-import type { Condition, ListenerKind } from './kinds.js';
-import type { WireProtocol } from './protocols.js';
+import type { Condition, ListenerKind } from './kinds.ts';
+import type { WireProtocol } from './protocols.ts';
 
 /** The protocol, and the service to test. */
 export interface WireOrder {

@@ -1,7 +1,7 @@
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { setImmediate as turn } from 'node:timers/promises';
-import type { Door } from './kinds.js';
+import type { Door } from './kinds.ts';
 
 export type Protocol = 'http1' | 'http2';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { Condition, Door, ListenerKind } from './kinds.js';
+import type { Condition, Door, ListenerKind } from './kinds.ts';
 
 /** A service running in its own process. */
 export interface Subject {

@@ -1,10 +1,10 @@
-import type { Mutants } from '../engine/mutate.js';
-import { callHeaders } from './hpack.js';
-import type { WireCall } from './calls.js';
-import { FLAG, FRAME, frame, frameBytes, PREFACE } from './frames.js';
-import { freshHttp1, http1Signature, mutateLines } from './http1.js';
-import { freshHttp2, http2Signature, inputOf, mutateFrames } from './http2.js';
-import { plainly, type Protocol } from './play.js';
+import type { Mutants } from '../engine/mutate.ts';
+import { callHeaders } from './hpack.ts';
+import type { WireCall } from './calls.ts';
+import { FLAG, FRAME, frame, frameBytes, PREFACE } from './frames.ts';
+import { freshHttp1, http1Signature, mutateLines } from './http1.ts';
+import { freshHttp2, http2Signature, inputOf, mutateFrames } from './http2.ts';
+import { plainly, type Protocol } from './play.ts';
 
 /** The protocol-specific parts of the fuzzer. */
 export interface WireProtocol {

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
-import { minimise, replaceCorpus } from '../engine/corpus.js';
-import { WireCampaign } from './campaign.js';
-import { type Condition, LISTENER_KINDS, type ListenerKind } from './kinds.js';
-import type { WireResult } from './order.js';
-import type { Protocol } from './play.js';
-import { WIRE_PROTOCOLS } from './protocols.js';
+import { minimise, replaceCorpus } from '../engine/corpus.ts';
+import { WireCampaign } from './campaign.ts';
+import { type Condition, LISTENER_KINDS, type ListenerKind } from './kinds.ts';
+import type { WireResult } from './order.ts';
+import type { Protocol } from './play.ts';
+import { WIRE_PROTOCOLS } from './protocols.ts';
 
 /**
  * Milliseconds until connections count as kept. A request may take up to 60 s to arrive, and its connection lasts as long.

@@ -2,20 +2,20 @@
 // <kind> <folder>`. It tells its parent where it listens, and answers requests for its condition.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createWorkspace, writeApplication } from '../../src/cli/dev/workspace.js';
-import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { createKmsApp } from '../../src/app/kms/kms.js';
-import { LogDestination } from '../../src/daemon/log-destination.js';
-import { openStandardError } from '../../src/daemon/standard-error.js';
-import { createLogger } from '../../src/daemon/service-process.js';
-import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { loadConfigFile } from '../../src/lib/config/load-file.js';
-import { mergeDocuments } from '../../src/lib/config/merge.js';
-import { keyProviderId, parseAppKeys } from '../../src/client/app-keys.js';
-import type { ListenAddress } from '../../src/http/listen/listener.js';
-import { answerHow } from './condition.js';
-import type { Door, ListenerKind } from './kinds.js';
+import { createWorkspace, writeApplication } from '../../src/cli/dev/workspace.ts';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.ts';
+import { createKmsApp } from '../../src/app/kms/kms.ts';
+import { LogDestination } from '../../src/daemon/log-destination.ts';
+import { openStandardError } from '../../src/daemon/standard-error.ts';
+import { createLogger } from '../../src/daemon/service-process.ts';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.ts';
+import { loadConfigFile } from '../../src/lib/config/load-file.ts';
+import { mergeDocuments } from '../../src/lib/config/merge.ts';
+import { keyProviderId, parseAppKeys } from '../../src/client/app-keys.ts';
+import type { ListenAddress } from '../../src/http/listen/listener.ts';
+import { answerHow } from './condition.ts';
+import type { Door, ListenerKind } from './kinds.ts';
 
 const [kind, folder] = process.argv.slice(2) as [ListenerKind, string];
 /** Uncaught errors are not handled here: one ends the process, which is then a finding. */

@@ -1,10 +1,10 @@
 // Which table of the page has each setting of the guest agent, and the groups of methods that a socket can have.
-import type { ListenerConfig } from '../../src/daemon/config/listener-config.js';
-import { agentSchema, parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { SOCKET_GROUPS } from '../../src/guest-agent/handlers/socket-groups.js';
-import { code, codes, type Page, table } from './page.js';
-import { settingsParts } from './settings.js';
-import { AMD_KDS, CALLERS_PER_PEER, PCCS } from './shared-defaults.js';
+import type { ListenerConfig } from '../../src/daemon/config/listener-config.ts';
+import { agentSchema, parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { SOCKET_GROUPS } from '../../src/guest-agent/handlers/socket-groups.ts';
+import { code, codes, type Page, table } from './page.ts';
+import { settingsParts } from './settings.ts';
+import { AMD_KDS, CALLERS_PER_PEER, PCCS } from './shared-defaults.ts';
 
 function placeOf(name: string, listener: ListenerConfig | null): Record<string, string> {
   if (listener === null) throw new Error(`${name} is off by default`);

@@ -1,7 +1,7 @@
 // Which table of the page has each key of fleet.toml.
-import { fleetSchema, VMM_CPU_TYPE } from '../../src/cli/shared/fleet-file/fleet-schema.js';
-import { code, type Page } from './page.js';
-import { settingsParts } from './settings.js';
+import { fleetSchema, VMM_CPU_TYPE } from '../../src/cli/shared/fleet-file/fleet-schema.ts';
+import { code, type Page } from './page.ts';
+import { settingsParts } from './settings.ts';
 
 export const page: Page = {
   path: 'docs/reference/fleet-file.md',

@@ -1,6 +1,6 @@
 // What each finding of `dstack fleet` means. Its remedy comes from the code. No command needs these words.
-import { type Code, CODES } from '../../src/cli/fleet/finding.js';
-import { assertListedOnce, code, codes, type Page, table } from './page.js';
+import { type Code, CODES } from '../../src/cli/fleet/finding.ts';
+import { assertListedOnce, code, codes, type Page, table } from './page.ts';
 
 interface Row {
   readonly codes: readonly Code[];

@@ -1,8 +1,8 @@
 // Which table of the page has each setting of the KMS.
-import { kmsSchema } from '../../src/kms/config/kms-config.js';
-import type { Page } from './page.js';
-import { settingsParts } from './settings.js';
-import { AMD_KDS, CALLERS_PER_PEER, PCCS } from './shared-defaults.js';
+import { kmsSchema } from '../../src/kms/config/kms-config.ts';
+import type { Page } from './page.ts';
+import { settingsParts } from './settings.ts';
+import { AMD_KDS, CALLERS_PER_PEER, PCCS } from './shared-defaults.ts';
 
 export const page: Page = {
   path: 'docs/reference/kms-configuration.md',

@@ -1,9 +1,9 @@
 // The greatest length of each list in the services' settings.
 import { z } from 'zod';
-import { agentSchema } from '../../src/guest-agent/config/agent-config.js';
-import { kmsSchema } from '../../src/kms/config/kms-config.js';
-import { verifierSchema } from '../../src/verifier/config/verifier-config.js';
-import { codes, type Page, table } from './page.js';
+import { agentSchema } from '../../src/guest-agent/config/agent-config.ts';
+import { kmsSchema } from '../../src/kms/config/kms-config.ts';
+import { verifierSchema } from '../../src/verifier/config/verifier-config.ts';
+import { codes, type Page, table } from './page.ts';
 
 const SERVICES = { KMS: kmsSchema, agent: agentSchema, Verifier: verifierSchema };
 

@@ -1,12 +1,12 @@
 // The reasons of refusals. No service needs their explanations, so those are in reasons/ and in no build.
-import { assertListedOnce, codes, type Page, table } from './page.js';
-import { COLLATERAL } from './reasons/collateral.js';
-import { diagnosticsTable } from './reasons/diagnostics.js';
-import { GPUS } from './reasons/gpus.js';
-import { LOCAL } from './reasons/local.js';
-import { POLICY } from './reasons/policy.js';
-import { VERIFICATION } from './reasons/verification.js';
-import type { Reason, Row } from './reasons/row.js';
+import { assertListedOnce, codes, type Page, table } from './page.ts';
+import { COLLATERAL } from './reasons/collateral.ts';
+import { diagnosticsTable } from './reasons/diagnostics.ts';
+import { GPUS } from './reasons/gpus.ts';
+import { LOCAL } from './reasons/local.ts';
+import { POLICY } from './reasons/policy.ts';
+import { VERIFICATION } from './reasons/verification.ts';
+import type { Reason, Row } from './reasons/row.ts';
 
 const PARTS = { policy: POLICY, collateral: COLLATERAL, verification: VERIFICATION, GPUs: GPUS, local: LOCAL };
 

@@ -1,9 +1,9 @@
 // Tables of settings from a zod schema. The doc comment of a key is its meaning (see sources.ts), and may end in a tag:
 // `@default <words>` says what holds where the schema has no value, and `@ignore` marks a key without effect.
 import { z } from 'zod';
-import { duration } from '../../src/lib/config/duration.js';
-import { ignored } from '../../src/lib/config/unsupported.js';
-import { code, codes, table } from './page.js';
+import { duration } from '../../src/lib/config/duration.ts';
+import { ignored } from '../../src/lib/config/unsupported.ts';
+import { code, codes, table } from './page.ts';
 
 export interface Layout {
   /** The tables by the names of their parts. A key belongs to the table that lists it, or else its nearest parent. */

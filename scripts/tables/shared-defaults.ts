@@ -1,8 +1,8 @@
 // Defaults that the code applies after the schema, in tables that several services have.
-import { DEFAULT_AMD_KDS_URL } from '../../src/attestation/certificate-fetcher.js';
-import { DEFAULT_PCCS_URL } from '../../src/attestation/dcap/ask-pccs.js';
-import { evidenceQueueTable, quoteLimitsOf } from '../../src/daemon/config/evidence-queue-config.js';
-import { code } from './page.js';
+import { DEFAULT_AMD_KDS_URL } from '../../src/attestation/certificate-fetcher.ts';
+import { DEFAULT_PCCS_URL } from '../../src/attestation/dcap/ask-pccs.ts';
+import { evidenceQueueTable, quoteLimitsOf } from '../../src/daemon/config/evidence-queue-config.ts';
+import { code } from './page.ts';
 
 export const PCCS = code(DEFAULT_PCCS_URL);
 export const AMD_KDS = code(DEFAULT_AMD_KDS_URL);

@@ -3,14 +3,9 @@
 import { registerHooks } from 'node:module';
 import { parseSync, Visitor } from 'rolldown/utils';
 
-/** Lets later imports load src/ without a build, and with the descriptions of its schemas. */
+/** Gives the schemas that later imports load their descriptions. */
 export function loadFromSources(): void {
   registerHooks({
-    // The sources name each other by their compiled names.
-    resolve(specifier, context, next) {
-      const isOurs = specifier.startsWith('.') && context.parentURL?.endsWith('.ts') === true;
-      return next(isOurs ? specifier.replace(/\.js$/, '.ts') : specifier, context);
-    },
     load(url, context, next) {
       const loaded = next(url, context);
       if (!url.endsWith('.ts')) return loaded;

@@ -1,8 +1,8 @@
 // Which table of the page has each setting of the Verifier.
-import { parseVerifierConfig, verifierSchema } from '../../src/verifier/config/verifier-config.js';
-import { code, type Page } from './page.js';
-import { settingsParts } from './settings.js';
-import { AMD_KDS, PCCS } from './shared-defaults.js';
+import { parseVerifierConfig, verifierSchema } from '../../src/verifier/config/verifier-config.ts';
+import { code, type Page } from './page.ts';
+import { settingsParts } from './settings.ts';
+import { AMD_KDS, PCCS } from './shared-defaults.ts';
 
 const addressWith = (...files: string[]): string => code(parseVerifierConfig({ value: {}, files, errors: [] }).address);
 

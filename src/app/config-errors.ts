@@ -1,13 +1,13 @@
 // Values that cannot be meant, but with which a service may have run before. It warns of them, and `config check` fails.
-import { TCB_STATUSES } from '../attestation/dcap/tcb-status.js';
-import { readEnum } from '../lib/encoding/enum.js';
-import { readHost } from '../lib/encoding/host.js';
-import { FormatError, tryRead } from '../lib/errors/format-error.js';
-import type { AgentConfig } from '../guest-agent/config/agent-config.js';
-import { type ConfigDocument, sourceOf } from '../lib/config/config-files.js';
-import type { KmsConfig } from '../kms/config/kms-config.js';
-import { foldListeners } from '../kms/config/kms-listeners.js';
-import { valueAt } from '../lib/config/merge.js';
+import { TCB_STATUSES } from '../attestation/dcap/tcb-status.ts';
+import { readEnum } from '../lib/encoding/enum.ts';
+import { readHost } from '../lib/encoding/host.ts';
+import { FormatError, tryRead } from '../lib/errors/format-error.ts';
+import type { AgentConfig } from '../guest-agent/config/agent-config.ts';
+import { type ConfigDocument, sourceOf } from '../lib/config/config-files.ts';
+import type { KmsConfig } from '../kms/config/kms-config.ts';
+import { foldListeners } from '../kms/config/kms-listeners.ts';
+import { valueAt } from '../lib/config/merge.ts';
 
 export function kmsConfigErrors(config: KmsConfig, document: ConfigDocument): readonly string[] {
   const listeners = Object.entries({ rpc: config.rpc, 'core.onboard': config.onboard, 'core.admin': config.admin.tcp });

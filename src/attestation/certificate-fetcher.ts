@@ -1,5 +1,5 @@
-import { NoLookups } from '../lib/errors/collateral-error.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
+import { NoLookups } from '../lib/errors/collateral-error.ts';
+import { VerificationError } from '../lib/errors/verification-error.ts';
 
 /**
  * Kinds of answers. `certificate` and `crl` are DER, at URLs found inside certificates. The others are at URLs under

@@ -1,7 +1,7 @@
-import { BoundedMap } from '../lib/async/bounded-map.js';
-import { equalBytes, latin1 } from '../lib/encoding/bytes.js';
-import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
-import { parseCrl, type RevocationList } from '../lib/x509/crl.js';
+import { BoundedMap } from '../lib/async/bounded-map.ts';
+import { equalBytes, latin1 } from '../lib/encoding/bytes.ts';
+import { type Certificate, parseCertificate } from '../lib/x509/certificate.ts';
+import { parseCrl, type RevocationList } from '../lib/x509/crl.ts';
 
 /** Length of the lookup key. */
 const KEY_LENGTH = 48;

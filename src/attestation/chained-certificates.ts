@@ -1,9 +1,9 @@
-import { equalBytes } from '../lib/encoding/bytes.js';
-import { unlessRefused } from '../lib/errors/verification-error.js';
-import type { Certificate } from '../lib/x509/certificate.js';
-import type { RevocationList } from '../lib/x509/crl.js';
-import { publicKeyOf } from '../lib/x509/path.js';
-import { isSignedBy } from '../lib/x509/signature.js';
+import { equalBytes } from '../lib/encoding/bytes.ts';
+import { unlessRefused } from '../lib/errors/verification-error.ts';
+import type { Certificate } from '../lib/x509/certificate.ts';
+import type { RevocationList } from '../lib/x509/crl.ts';
+import { publicKeyOf } from '../lib/x509/path.ts';
+import { isSignedBy } from '../lib/x509/signature.ts';
 
 /**
  * The anchor, and all `candidates` that a chain of signatures connects to it. Used to decide which answers are worth

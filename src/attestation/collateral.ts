@@ -1,5 +1,5 @@
-import { equalBytes } from '../lib/encoding/bytes.js';
-import { hex } from '../lib/encoding/hex.js';
+import { equalBytes } from '../lib/encoding/bytes.ts';
+import { hex } from '../lib/encoding/hex.ts';
 
 /** DCAP collateral in its wire and storage form (notes/attestation.md section 6.5). */
 export interface QuoteCollateral {

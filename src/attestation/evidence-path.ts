@@ -1,5 +1,5 @@
-import { VerificationError } from '../lib/errors/verification-error.js';
-import { type PathRequest, type VerifiedPath, verifyPath } from '../lib/x509/path.js';
+import { VerificationError } from '../lib/errors/verification-error.ts';
+import { type PathRequest, type VerifiedPath, verifyPath } from '../lib/x509/path.ts';
 
 const NOT_UNDER_ROOT = 'the evidence is not signed under the trusted root';
 

@@ -1,6 +1,6 @@
-import type { JsonFields } from '../lib/encoding/json-fields.js';
-import { shortQuote } from '../lib/encoding/printable.js';
-import { FormatError, readOrThrow } from '../lib/errors/format-error.js';
+import type { JsonFields } from '../lib/encoding/json-fields.ts';
+import { shortQuote } from '../lib/encoding/printable.ts';
+import { FormatError, readOrThrow } from '../lib/errors/format-error.ts';
 
 /**
  * The key providers of upstream that this release knows, by their names in `app-compose.json` and `mr_config`

@@ -1,7 +1,7 @@
 // Where an owner lets code run. Each platform has its own check of the OS image, so without these rules a machine chooses
 // its check by the kind of evidence that it sends.
-import { FormatError } from '../lib/errors/format-error.js';
-import type { Platform } from './tee-variant.js';
+import { FormatError } from '../lib/errors/format-error.ts';
+import type { Platform } from './tee-variant.ts';
 
 export interface PlatformRules {
   /** null when the owner names none. */

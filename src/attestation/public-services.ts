@@ -1,22 +1,22 @@
-import { backoff } from '../lib/async/backoff.js';
-import { ByteWriter } from '../lib/encoding/byte-writer.js';
-import { retryAfterMs } from '../lib/encoding/retry-after.js';
-import { messageChain } from '../lib/errors/base.js';
-import { CollateralError } from '../lib/errors/collateral-error.js';
-import { VerifyInputError } from '../lib/errors/verify-input-error.js';
+import { backoff } from '../lib/async/backoff.ts';
+import { ByteWriter } from '../lib/encoding/byte-writer.ts';
+import { retryAfterMs } from '../lib/encoding/retry-after.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
+import { VerifyInputError } from '../lib/errors/verify-input-error.ts';
 import {
   DEFAULT_AMD_KDS_URL,
   DEFAULT_CERTIFICATE_HOSTS,
   isOfKeyService,
   MAX_PUBLISHED_BYTES,
-} from './certificate-fetcher.js';
-import { DEFAULT_PCCS_URL, type PccsGet, requestCollateral } from './dcap/ask-pccs.js';
-import { isSuccess, MAX_BODY_LENGTH, type PccsAnswer } from './dcap/pccs-answers.js';
-import { requestPckChain } from './dcap/pck-answers.js';
-import { gpuRequest, type GpuServices, MAX_PUBLISHED_LENGTH, NVIDIA_SERVICES, readPublished } from './gpu/published.js';
-import type { GpuAnswers } from './gpu/options.js';
-import { isListed } from './host-list.js';
-import type { Sources } from './sources.js';
+} from './certificate-fetcher.ts';
+import { DEFAULT_PCCS_URL, type PccsGet, requestCollateral } from './dcap/ask-pccs.ts';
+import { isSuccess, MAX_BODY_LENGTH, type PccsAnswer } from './dcap/pccs-answers.ts';
+import { requestPckChain } from './dcap/pck-answers.ts';
+import { gpuRequest, type GpuServices, MAX_PUBLISHED_LENGTH, NVIDIA_SERVICES, readPublished } from './gpu/published.ts';
+import type { GpuAnswers } from './gpu/options.ts';
+import { isListed } from './host-list.ts';
+import type { Sources } from './sources.ts';
 
 /** The part of `fetch` in use. */
 export type Fetch = (

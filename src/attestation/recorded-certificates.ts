@@ -1,6 +1,6 @@
-import { CollateralError } from '../lib/errors/collateral-error.js';
-import { type CertificateFetcher, isOfKeyService, MAX_PUBLISHED_BYTES } from './certificate-fetcher.js';
-import { parseRecording, targetOf } from './recording.js';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
+import { type CertificateFetcher, isOfKeyService, MAX_PUBLISHED_BYTES } from './certificate-fetcher.ts';
+import { parseRecording, targetOf } from './recording.ts';
 
 /**
  * Certificates and revocation lists from recorded HTTP answers. Those named in certificates are found by their exact

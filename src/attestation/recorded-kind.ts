@@ -1,9 +1,9 @@
-import { unlessRefused } from '../lib/errors/verification-error.js';
-import { parseCertificate } from '../lib/x509/certificate.js';
-import { parseCrl } from '../lib/x509/crl.js';
-import { parseOcspResponse } from '../lib/x509/ocsp.js';
-import type { CertificateSourceKind } from './certificate-fetcher.js';
-import type { RecordedAnswer } from './recording.js';
+import { unlessRefused } from '../lib/errors/verification-error.ts';
+import { parseCertificate } from '../lib/x509/certificate.ts';
+import { parseCrl } from '../lib/x509/crl.ts';
+import { parseOcspResponse } from '../lib/x509/ocsp.ts';
+import type { CertificateSourceKind } from './certificate-fetcher.ts';
+import type { RecordedAnswer } from './recording.ts';
 
 const DCAP = /\/(?:sgx|tdx)\/certification\/v4\//;
 /** notes/gpu-evidence.md section 4.2. */

@@ -1,6 +1,6 @@
-import { isJsonObject } from '../lib/encoding/json-fields.js';
-import { parseIfJson } from '../lib/encoding/json-limits.js';
-import { CollateralError } from '../lib/errors/collateral-error.js';
+import { isJsonObject } from '../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../lib/encoding/json-limits.ts';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
 
 /** One recorded HTTP answer. */
 export interface RecordedAnswer {

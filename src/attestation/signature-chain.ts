@@ -5,9 +5,9 @@ import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { sha256 } from '@noble/hashes/sha2.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { concatBytes, utf8ToBytes } from '@noble/hashes/utils.js';
-import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
-import { hex } from '../lib/encoding/hex.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
+import { equalBytes, uint32 } from '../lib/encoding/bytes.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import { VerificationError } from '../lib/errors/verification-error.ts';
 
 export const SIGN_ALGORITHMS = ['ed25519', 'secp256k1', 'secp256k1_prehashed'] as const;
 export type SignAlgorithm = (typeof SIGN_ALGORITHMS)[number];

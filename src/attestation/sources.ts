@@ -1,14 +1,14 @@
-import { readJson, reportRepeats } from '../lib/encoding/json.js';
-import { CollateralError } from '../lib/errors/collateral-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
-import { type CertificateFetcher, NO_CERTIFICATES } from './certificate-fetcher.js';
-import type { CollateralGetter } from './collateral.js';
-import { parseCollateralJson } from './dcap/collateral-format.js';
-import { recordedAnswers } from './dcap/recorded-answers.js';
-import { recordedGpuAnswers } from './gpu/recorded-answers.js';
-import type { GpuAnswers } from './gpu/options.js';
-import { recordedCertificates } from './recorded-certificates.js';
-import { isRecordingText } from './recording.js';
+import { readJson, reportRepeats } from '../lib/encoding/json.ts';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
+import { type CertificateFetcher, NO_CERTIFICATES } from './certificate-fetcher.ts';
+import type { CollateralGetter } from './collateral.ts';
+import { parseCollateralJson } from './dcap/collateral-format.ts';
+import { recordedAnswers } from './dcap/recorded-answers.ts';
+import { recordedGpuAnswers } from './gpu/recorded-answers.ts';
+import type { GpuAnswers } from './gpu/options.ts';
+import { recordedCertificates } from './recorded-certificates.ts';
+import { isRecordingText } from './recording.ts';
 
 /** Where a verifier finds what the hardware vendors publish. */
 export interface Sources {

@@ -1,4 +1,4 @@
-import type { SnpProduct } from './sev-snp/product.js';
+import type { SnpProduct } from './sev-snp/product.ts';
 
 /**
  * Trust anchors as DER certificates: the vendors' own, unless an operator replaced them by explicit configuration

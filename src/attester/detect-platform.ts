@@ -1,8 +1,8 @@
 import { mkdir, readdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { TeeVariant } from '../attestation/tee-variant.js';
-import { exists, readAttribute } from './device-file.js';
-import { isSevEntry, isTdxEntry } from './tsm-entry.js';
+import type { TeeVariant } from '../attestation/tee-variant.ts';
+import { exists, readAttribute } from './device-file.ts';
+import { isSevEntry, isTdxEntry } from './tsm-entry.ts';
 
 /** Linux files that identify the platform. */
 export interface PlatformPaths {

@@ -1,13 +1,13 @@
 import { randomUUID } from 'node:crypto';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { detectPlatform, PLATFORM_PATHS } from './detect-platform.js';
-import { createGcpTdxEvidenceSource, GCP_TPM_DEFAULTS } from './gcp-tdx-device.js';
-import { createNitroTpmEvidenceSource, nitroTpmDefaults } from './nitro-tpm-device.js';
-import { createNsmEvidenceSource, NSM_DEFAULTS } from './nsm-device.js';
-import { createSnpEvidenceSource, SNP_PATHS, SNP_TIMES } from './snp-device.js';
-import { createTdxEvidenceSource, TDX_PATHS, TDX_TIMES, type TdxDeviceOptions } from './tdx-device.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { loadNative } from '../native/loader.js';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { detectPlatform, PLATFORM_PATHS } from './detect-platform.ts';
+import { createGcpTdxEvidenceSource, GCP_TPM_DEFAULTS } from './gcp-tdx-device.ts';
+import { createNitroTpmEvidenceSource, nitroTpmDefaults } from './nitro-tpm-device.ts';
+import { createNsmEvidenceSource, NSM_DEFAULTS } from './nsm-device.ts';
+import { createSnpEvidenceSource, SNP_PATHS, SNP_TIMES } from './snp-device.ts';
+import { createTdxEvidenceSource, TDX_PATHS, TDX_TIMES, type TdxDeviceOptions } from './tdx-device.ts';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { loadNative } from '../native/loader.ts';
 
 export interface DeviceEvidenceOptions {
   /** VM configuration to embed, JSON; "" for none. */

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
 
 export function deviceFailed(message: string, options?: { readonly cause: unknown }): EvidenceSourceError {
   return new EvidenceSourceError('DEVICE_FAILED', message, options);

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
-import { isError } from '../lib/errors/base.js';
-import { FileError, readWholeFile } from '../lib/files/read-file.js';
-import { deviceFailed } from './device-failure.js';
+import { isError } from '../lib/errors/base.ts';
+import { FileError, readWholeFile } from '../lib/files/read-file.ts';
+import { deviceFailed } from './device-failure.ts';
 
 /** The `code` of a system error (ENOENT, …), or null. */
 export function systemCode(error: unknown): string | null {

@@ -1,10 +1,10 @@
-import type { Attestation, PlatformEvidence, RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
-import type { TeeVariant } from '../attestation/tee-variant.js';
-import { wireFor } from '../attestation/wire/decode.js';
-import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
-import { checkNsmRequest } from './nsm-message.js';
-import { createSerialQueue } from './serial-queue.js';
+import type { Attestation, PlatformEvidence, RuntimeEvent } from '../attestation/evidence/attestation.ts';
+import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.ts';
+import type { TeeVariant } from '../attestation/tee-variant.ts';
+import { wireFor } from '../attestation/wire/decode.ts';
+import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.ts';
+import { checkNsmRequest } from './nsm-message.ts';
+import { createSerialQueue } from './serial-queue.ts';
 
 /** The operations that differ from one kind of device to another. */
 export interface DeviceOperations {

@@ -1,12 +1,12 @@
-import { tdReportOf } from '../attestation/tdx/quote.js';
-import { RUNTIME_IMR } from '../attestation/event-log/runtime-event.js';
-import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { parseNsmDocument } from '../attestation/nitro/document.js';
-import { pcr14Agrees } from './gcp-tdx-device.js';
-import { eventPcrAgrees } from './nitro-tpm-device.js';
-import type { Log } from '../lib/log/log.js';
+import { tdReportOf } from '../attestation/tdx/quote.ts';
+import { RUNTIME_IMR } from '../attestation/event-log/runtime-event.ts';
+import { replayRuntimeEvents } from '../attestation/event-log/replay.ts';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { parseNsmDocument } from '../attestation/nitro/document.ts';
+import { pcr14Agrees } from './gcp-tdx-device.ts';
+import { eventPcrAgrees } from './nitro-tpm-device.ts';
+import type { Log } from '../lib/log/log.ts';
 
 /**
  * Wraps `source` and calls `onUnexplained` for evidence that a verifier will refuse, because its event log does not

@@ -1,5 +1,5 @@
-import { type CborMap, type CborValue, decodeCbor, decodeLeadingCbor, isCborMap } from '../lib/encoding/cbor.js';
-import { deviceFailed, readOrFail } from './device-failure.js';
+import { type CborMap, type CborValue, decodeCbor, decodeLeadingCbor, isCborMap } from '../lib/encoding/cbor.ts';
+import { deviceFailed, readOrFail } from './device-failure.ts';
 
 const ERROR_NAMES: ReadonlySet<string> = new Set([
   'Success',

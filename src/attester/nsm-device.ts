@@ -1,14 +1,14 @@
-import { hex } from '../lib/encoding/hex.js';
-import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { nitroImageHash } from '../attestation/evidence/measurements.js';
-import { parseNsmDocument } from '../attestation/nitro/document.js';
-import { isDebugEnclave } from '../attestation/nitro/verify.js';
-import type { NativeBinding } from '../native/binding.js';
-import { deviceFailed, readOrFail } from './device-failure.js';
-import { attestationOf, createDeviceSource } from './device-source.js';
-import { decodeAttestationAnswer } from './nsm-answer.js';
-import { encodeNsmRequest } from './nsm-message.js';
+import { hex } from '../lib/encoding/hex.ts';
+import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.ts';
+import { nitroImageHash } from '../attestation/evidence/measurements.ts';
+import { parseNsmDocument } from '../attestation/nitro/document.ts';
+import { isDebugEnclave } from '../attestation/nitro/verify.ts';
+import type { NativeBinding } from '../native/binding.ts';
+import { deviceFailed, readOrFail } from './device-failure.ts';
+import { attestationOf, createDeviceSource } from './device-source.ts';
+import { decodeAttestationAnswer } from './nsm-answer.ts';
+import { encodeNsmRequest } from './nsm-message.ts';
 
 const APP_ID_BYTES = 20;
 

@@ -1,6 +1,6 @@
-import type { NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { cborBytes, cborMap, cborNull, cborText } from '../lib/encoding/cbor-write.js';
-import { deviceFailed } from './device-failure.js';
+import type { NsmRequest } from '../attestation/evidence/evidence-source.ts';
+import { cborBytes, cborMap, cborNull, cborText } from '../lib/encoding/cbor-write.ts';
+import { deviceFailed } from './device-failure.ts';
 
 /** Limits AWS publishes for the arguments of an attestation request. */
 const MAX_USER_DATA = 512;

@@ -1,5 +1,5 @@
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { ORDERED_NONCE } from '../attestation/evidence/ordered.js';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { ORDERED_NONCE } from '../attestation/evidence/ordered.ts';
 
 /**
  * Gives every document of an enclave a nonce, so that a KMS demands a proof beside it (spec/key-release.md section 5.4).

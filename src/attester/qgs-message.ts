@@ -1,5 +1,5 @@
-import type { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { deviceFailed } from './device-failure.js';
+import type { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { deviceFailed } from './device-failure.ts';
 
 const HEADER_BYTES = 16;
 const REPORT_BYTES = 1024;

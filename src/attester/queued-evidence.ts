@@ -1,6 +1,6 @@
-import type { AttestInTurn, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { hex } from '../lib/encoding/hex.js';
-import type { QuoteService } from './quote-service.js';
+import type { AttestInTurn, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import type { QuoteService } from './quote-service.ts';
 
 /**
  * Sends every request for evidence through the quote service. An abort ends the caller's wait, not an operation that

@@ -1,6 +1,6 @@
-import type { Requester } from '../attestation/evidence/evidence-source.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { RefusalReason } from './quote-metrics.js';
+import type { Requester } from '../attestation/evidence/evidence-source.ts';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import type { RefusalReason } from './quote-metrics.ts';
 
 /** Limits of the queue for a device. */
 export interface QuoteLimits {

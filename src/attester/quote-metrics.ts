@@ -1,6 +1,6 @@
-import { Counter } from '../lib/metrics/counter.js';
-import { DurationSummary } from '../lib/metrics/duration-summary.js';
-import { gauge, type Metric } from '../lib/metrics/metric.js';
+import { Counter } from '../lib/metrics/counter.ts';
+import { DurationSummary } from '../lib/metrics/duration-summary.ts';
+import { gauge, type Metric } from '../lib/metrics/metric.ts';
 
 /**
  * Reasons to refuse a request for evidence: the queue is full, the peer's share of it is full, or the request cannot be

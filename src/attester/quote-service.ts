@@ -1,9 +1,9 @@
-import { abandoned, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { EvidenceOptions, Requester } from '../attestation/evidence/evidence-source.js';
-import { NestedLanes } from '../lib/async/fair-lanes.js';
-import { type Ahead, busy, QuoteAdmission, type QuoteLimits } from './quote-admission.js';
-import type { QuoteMetrics } from './quote-metrics.js';
-import { type Awaiting, outcomeOf, settle } from './quote-outcome.js';
+import { abandoned, EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import type { EvidenceOptions, Requester } from '../attestation/evidence/evidence-source.ts';
+import { NestedLanes } from '../lib/async/fair-lanes.ts';
+import { type Ahead, busy, QuoteAdmission, type QuoteLimits } from './quote-admission.ts';
+import type { QuoteMetrics } from './quote-metrics.ts';
+import { type Awaiting, outcomeOf, settle } from './quote-outcome.ts';
 
 export interface QuoteServiceOptions extends QuoteLimits {
   /** Monotonic clock in milliseconds. */

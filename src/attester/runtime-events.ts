@@ -1,15 +1,15 @@
 import { open } from 'node:fs/promises';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { ServiceError, invalidArgument } from '../lib/errors/service-error.js';
-import type { NativeBinding } from '../native/binding.js';
-import { eventDigest } from '../attestation/event-log/runtime-event.js';
-import { formatRuntimeLogLine, parseRuntimeLog } from '../attestation/event-log/runtime-log.js';
-import { MAX_LOG_CHARS } from '../attestation/event-log/limits.js';
-import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { AdmitEvent } from '../attestation/evidence/evidence-source.js';
-import { deviceFailed, readOrFail } from './device-failure.js';
-import { readDeviceFile, systemCode } from './device-file.js';
-import { createSerialQueue } from './serial-queue.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { ServiceError, invalidArgument } from '../lib/errors/service-error.ts';
+import type { NativeBinding } from '../native/binding.ts';
+import { eventDigest } from '../attestation/event-log/runtime-event.ts';
+import { formatRuntimeLogLine, parseRuntimeLog } from '../attestation/event-log/runtime-log.ts';
+import { MAX_LOG_CHARS } from '../attestation/event-log/limits.ts';
+import type { RuntimeEvent } from '../attestation/evidence/attestation.ts';
+import type { AdmitEvent } from '../attestation/evidence/evidence-source.ts';
+import { deviceFailed, readOrFail } from './device-failure.ts';
+import { readDeviceFile, systemCode } from './device-file.ts';
+import { createSerialQueue } from './serial-queue.ts';
 
 const LOCK_POLL_MS = 10;
 

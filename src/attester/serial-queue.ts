@@ -1,5 +1,5 @@
-import { abandoned, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { outcomeOf } from './quote-outcome.js';
+import { abandoned, EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { outcomeOf } from './quote-outcome.ts';
 
 export interface QueueOptions {
   /** Milliseconds a caller waits. */

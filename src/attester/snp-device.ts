@@ -1,15 +1,15 @@
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { NativeBinding, SnpExtendedReport } from '../native/binding.js';
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { parseCertificateTable } from '../attestation/sev-snp/certificate-table.js';
-import { parseMrConfig } from '../attestation/sev-snp/mr-config.js';
-import { SNP_REPORT_LENGTH } from '../attestation/sev-snp/report.js';
-import { deviceFailed, readOrFail } from './device-failure.js';
-import { exists } from './device-file.js';
-import { attestationOf, createDeviceSource } from './device-source.js';
-import { RUNTIME_EVENT_PATHS, createRuntimeEventLog } from './runtime-events.js';
-import { readSnpTsmReport } from './snp-tsm.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import type { NativeBinding, SnpExtendedReport } from '../native/binding.ts';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { parseCertificateTable } from '../attestation/sev-snp/certificate-table.ts';
+import { parseMrConfig } from '../attestation/sev-snp/mr-config.ts';
+import { SNP_REPORT_LENGTH } from '../attestation/sev-snp/report.ts';
+import { deviceFailed, readOrFail } from './device-failure.ts';
+import { exists } from './device-file.ts';
+import { attestationOf, createDeviceSource } from './device-source.ts';
+import { RUNTIME_EVENT_PATHS, createRuntimeEventLog } from './runtime-events.ts';
+import { readSnpTsmReport } from './snp-tsm.ts';
 
 const REPORT_DATA_OFFSET = 0x50;
 

@@ -1,11 +1,11 @@
 import { constants, open, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { SnpExtendedReport } from '../native/binding.js';
-import { deviceFailed } from './device-failure.js';
-import { exists, readAttribute, readDeviceFile, systemCode } from './device-file.js';
-import { isSevEntry, makeEntry } from './tsm-entry.js';
-import { isDirectory } from '../lib/files/read-file.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import type { SnpExtendedReport } from '../native/binding.ts';
+import { deviceFailed } from './device-failure.ts';
+import { exists, readAttribute, readDeviceFile, systemCode } from './device-file.ts';
+import { isSevEntry, makeEntry } from './tsm-entry.ts';
+import { isDirectory } from '../lib/files/read-file.ts';
 
 /**
  * File names for the report data and for the parts of the answer, by kernel version, newest first (notes/attestation.md

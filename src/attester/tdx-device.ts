@@ -1,20 +1,20 @@
 import { join } from 'node:path';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { NativeBinding } from '../native/binding.js';
-import { RUNTIME_IMR } from '../attestation/event-log/runtime-event.js';
-import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { exists } from './device-file.js';
-import { attestationOf, createDeviceSource } from './device-source.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import type { NativeBinding } from '../native/binding.ts';
+import { RUNTIME_IMR } from '../attestation/event-log/runtime-event.ts';
+import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { exists } from './device-file.ts';
+import { attestationOf, createDeviceSource } from './device-source.ts';
 import {
   RUNTIME_EVENT_PATHS,
   createRuntimeEventLog,
   type RuntimeEventLog,
   type RuntimeEventPaths,
-} from './runtime-events.js';
-import { createSteadyLook, fullEventLog, readBootEvents, rtmr3Agrees } from './tdx-logs.js';
-import { createTdxQuoter } from './tdx-quote.js';
-import { checkOverride, type TsmPaths } from './tsm-entry.js';
+} from './runtime-events.ts';
+import { createSteadyLook, fullEventLog, readBootEvents, rtmr3Agrees } from './tdx-logs.ts';
+import { createTdxQuoter } from './tdx-quote.ts';
+import { checkOverride, type TsmPaths } from './tsm-entry.ts';
 
 export interface TdxPaths {
   readonly tsm: TsmPaths;

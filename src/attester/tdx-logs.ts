@@ -1,12 +1,12 @@
-import { EvidenceSourceError, NoBootLog } from '../lib/errors/evidence-source-error.js';
-import { parseCcel } from '../attestation/event-log/ccel.js';
-import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
-import { RUNTIME_IMR, asTdxEvent } from '../attestation/event-log/runtime-event.js';
-import type { RuntimeEvent, TdxEvent } from '../attestation/evidence/attestation.js';
-import { readOrFail } from './device-failure.js';
-import { readDeviceFile } from './device-file.js';
-import type { RuntimeEventLog } from './runtime-events.js';
-import type { TdxQuote } from './tdx-quote.js';
+import { EvidenceSourceError, NoBootLog } from '../lib/errors/evidence-source-error.ts';
+import { parseCcel } from '../attestation/event-log/ccel.ts';
+import { replayRuntimeEvents } from '../attestation/event-log/replay.ts';
+import { RUNTIME_IMR, asTdxEvent } from '../attestation/event-log/runtime-event.ts';
+import type { RuntimeEvent, TdxEvent } from '../attestation/evidence/attestation.ts';
+import { readOrFail } from './device-failure.ts';
+import { readDeviceFile } from './device-file.ts';
+import type { RuntimeEventLog } from './runtime-events.ts';
+import type { TdxQuote } from './tdx-quote.ts';
 
 /** The table area is 64 KiB on real machines. */
 const MAX_CCEL_BYTES = 4 * 1024 * 1024;

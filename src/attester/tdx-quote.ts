@@ -1,11 +1,11 @@
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { isDirectory } from '../lib/files/read-file.js';
-import type { NativeBinding } from '../native/binding.js';
-import { type TdReport, tdReportOf } from '../attestation/tdx/quote.js';
-import { deviceFailed, readOrFail } from './device-failure.js';
-import { readDeviceFile } from './device-file.js';
-import { decodeQuoteResponse, encodeQuoteRequest, parseQgsPort } from './qgs-message.js';
-import { createTsmEntryResolver, type TsmPaths } from './tsm-entry.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { isDirectory } from '../lib/files/read-file.ts';
+import type { NativeBinding } from '../native/binding.ts';
+import { type TdReport, tdReportOf } from '../attestation/tdx/quote.ts';
+import { deviceFailed, readOrFail } from './device-failure.ts';
+import { readDeviceFile } from './device-file.ts';
+import { decodeQuoteResponse, encodeQuoteRequest, parseQgsPort } from './qgs-message.ts';
+import { createTsmEntryResolver, type TsmPaths } from './tsm-entry.ts';
 
 const HOST_CID = 2;
 const MAX_CONFIG_BYTES = 65_536;

@@ -1,9 +1,9 @@
 import { mkdir } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { deviceFailed } from './device-failure.js';
-import { readAttribute, systemCode } from './device-file.js';
-import { isDirectory } from '../lib/files/read-file.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { deviceFailed } from './device-failure.ts';
+import { readAttribute, systemCode } from './device-file.ts';
+import { isDirectory } from '../lib/files/read-file.ts';
 
 /** Overrides given by environment variables are shorter than this (notes/attestation.md sections 1.1 and 1.4). */
 const MAX_OVERRIDE_BYTES = 240;

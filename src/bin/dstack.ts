@@ -1,4 +1,4 @@
-import { createProgram } from '../cli/program.js';
-import { runProgram } from '../cli/run-program.js';
+import { createProgram } from '../cli/program.ts';
+import { runProgram } from '../cli/run-program.ts';
 
 await runProgram(createProgram());

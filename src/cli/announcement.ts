@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
-import type { ListenAddress } from '../http/listen/listener.js';
-import { shellWord } from './shell-word.js';
+import type { ListenAddress } from '../http/listen/listener.ts';
+import { shellWord } from './shell-word.ts';
 
 // Addresses in what a service tells a person at a terminal.
 

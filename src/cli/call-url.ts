@@ -1,21 +1,21 @@
 import type { Socket } from 'node:net';
-import { messageChain } from '../lib/errors/base.js';
-import { CommandError } from '../lib/errors/command-error.js';
-import { proxyOfEnvironment } from '../http/client/environment.js';
-import { addressesOf } from '../http/client/open-connection.js';
-import { destinationOf } from '../http/client/transport.js';
-import { LookupFailed, NotConnected, NoTunnel } from '../http/client/failures.js';
-import type { KeptConnection } from '../http/client/kept-connection.js';
+import { messageChain } from '../lib/errors/base.ts';
+import { CommandError } from '../lib/errors/command-error.ts';
+import { proxyOfEnvironment } from '../http/client/environment.ts';
+import { addressesOf } from '../http/client/open-connection.ts';
+import { destinationOf } from '../http/client/transport.ts';
+import { LookupFailed, NotConnected, NoTunnel } from '../http/client/failures.ts';
+import type { KeptConnection } from '../http/client/kept-connection.ts';
 import {
   connectUnverified,
   connectVerified,
   lastRequestOver,
   type ServerAuthority,
   ServerNotTrusted,
-} from '../http/client/unpooled.js';
-import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
-import { withProgress } from './progress.js';
-import type { UrlResponse } from '../attestation/verdict/judge-url.js';
+} from '../http/client/unpooled.ts';
+import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.ts';
+import { withProgress } from './progress.ts';
+import type { UrlResponse } from '../attestation/verdict/judge-url.ts';
 
 /** The `Content-Type` of protobuf in prpc. */
 export const BINARY_TYPE = 'application/octet-stream';

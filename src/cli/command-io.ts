@@ -1,6 +1,6 @@
-import { decodeText } from '../lib/encoding/text.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
-import { VerifyInputError } from '../lib/errors/verify-input-error.js';
+import { decodeText } from '../lib/encoding/text.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
+import { VerifyInputError } from '../lib/errors/verify-input-error.ts';
 
 /** Input and output of a command. */
 export interface CommandIo {

@@ -1,8 +1,8 @@
-import { DstackError as ClientError } from '../../sdk/typescript/src/index.js';
-import { printable, printableJson } from '../lib/encoding/printable.js';
-import { CommandError } from '../lib/errors/command-error.js';
-import { withProgress } from './progress.js';
-import { withRemedies } from './remedies.js';
+import { DstackError as ClientError } from '../../sdk/typescript/src/index.ts';
+import { printable, printableJson } from '../lib/encoding/printable.ts';
+import { CommandError } from '../lib/errors/command-error.ts';
+import { withProgress } from './progress.ts';
+import { withRemedies } from './remedies.ts';
 
 /** 0 done, 1 refused, 2 used wrongly, 3 no service answers, 4 a person must act. */
 export type ExitStatus = 0 | 1 | 2 | 3 | 4;

@@ -1,6 +1,6 @@
 // Lean builds have this file in place of the modules that they leave out. scripts/builds.mjs lists those.
-import { CommandError } from '../lib/errors/command-error.js';
-import { ConfigError } from '../lib/errors/config-error.js';
+import { CommandError } from '../lib/errors/command-error.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
 
 const REMEDY = 'which this lean build does not have: use the build without --lean';
 

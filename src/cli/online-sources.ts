@@ -1,17 +1,17 @@
-import type { CertificateFetcher } from '../attestation/certificate-fetcher.js';
-import type { CollateralGetter } from '../attestation/collateral.js';
-import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
-import type { GpuAnswers } from '../attestation/gpu/options.js';
-import { type GpuServices, NVIDIA_SERVICES } from '../attestation/gpu/published.js';
-import { publicServices } from '../attestation/public-services.js';
-import { CollateralError } from '../lib/errors/collateral-error.js';
-import { type AcceptCollateral, acceptanceAtOwnDate, acceptanceOf } from '../verifier/collateral/collateral-source.js';
-import { createPccs, RATE_LIMIT_MS } from '../verifier/collateral/pccs.js';
-import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
-import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
-import { Revocations } from '../verifier/collateral/revocations.js';
-import { asFetch } from '../client/as-fetch.js';
-import { HttpClient } from '../http/client/client.js';
+import type { CertificateFetcher } from '../attestation/certificate-fetcher.ts';
+import type { CollateralGetter } from '../attestation/collateral.ts';
+import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.ts';
+import type { GpuAnswers } from '../attestation/gpu/options.ts';
+import { type GpuServices, NVIDIA_SERVICES } from '../attestation/gpu/published.ts';
+import { publicServices } from '../attestation/public-services.ts';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
+import { type AcceptCollateral, acceptanceAtOwnDate, acceptanceOf } from '../verifier/collateral/collateral-source.ts';
+import { createPccs, RATE_LIMIT_MS } from '../verifier/collateral/pccs.ts';
+import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.ts';
+import { CertificateCache } from '../verifier/collateral/certificate-cache.ts';
+import { Revocations } from '../verifier/collateral/revocations.ts';
+import { asFetch } from '../client/as-fetch.ts';
+import { HttpClient } from '../http/client/client.ts';
 
 /** Services and hosts used by a command that may use the network. */
 export interface OnlinePlaces {

@@ -1,8 +1,8 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { readLogLevel } from '../daemon/config/log-level.js';
-import { hex, readHex } from '../lib/encoding/hex.js';
-import { FormatError, readOrThrow, tryRead } from '../lib/errors/format-error.js';
-import { readPath } from '../lib/files/path.js';
+import { readLogLevel } from '../daemon/config/log-level.ts';
+import { hex, readHex } from '../lib/encoding/hex.ts';
+import { FormatError, readOrThrow, tryRead } from '../lib/errors/format-error.ts';
+import { readPath } from '../lib/files/path.ts';
 
 /** Makes a reader the parser of an option: a wrong value is named, with exit status 2. */
 export function optionValue<T>(read: (text: string) => T): (text: string) => T {

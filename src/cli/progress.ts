@@ -1,7 +1,7 @@
 // The one line on standard error that says what a command is busy with. Only a terminal gets it.
 import { writeSync } from 'node:fs';
 import { isatty } from 'node:tty';
-import { printable } from '../lib/encoding/printable.js';
+import { printable } from '../lib/encoding/printable.ts';
 
 /** Milliseconds for which work must have lasted, and the command must have printed nothing. */
 const PATIENCE_MS = 1_000;

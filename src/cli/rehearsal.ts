@@ -1,4 +1,4 @@
-import { messageChain } from '../lib/errors/base.js';
+import { messageChain } from '../lib/errors/base.ts';
 
 /** Runs steps of a service's start that open no listener, device or connection, and collects all that goes wrong. */
 export class Rehearsal {

@@ -5,9 +5,9 @@ import {
   FACTS,
   type Facts,
   replaceDiagnostics,
-} from '../lib/errors/diagnostic.js';
-import { HIGHEST_GUIDE, RECOVERY_GUIDE, renumberCommand } from './policy-recovery.js';
-import { shellWord } from './shell-word.js';
+} from '../lib/errors/diagnostic.ts';
+import { HIGHEST_GUIDE, RECOVERY_GUIDE, renumberCommand } from './policy-recovery.ts';
+import { shellWord } from './shell-word.ts';
 
 const BY_HAND = 'docs/reference/rotation-by-hand.md';
 const ROLLBACK_STEPS = `${BY_HAND}#going-back-on-purpose`;

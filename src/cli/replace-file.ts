@@ -1,6 +1,6 @@
 import { lstatSync, realpathSync, statSync } from 'node:fs';
-import { CommandError } from '../lib/errors/command-error.js';
-import { DurableFiles } from '../lib/files/durable-files.js';
+import { CommandError } from '../lib/errors/command-error.ts';
+import { DurableFiles } from '../lib/files/durable-files.ts';
 
 /** Writes a file atomically. An existing one keeps its mode and owner, and a symbolic link stays one. */
 export async function replaceUserFile(path: string, content: string | Uint8Array): Promise<void> {

@@ -1,6 +1,6 @@
 import { Command, Help, type Option } from 'commander';
-import { buildVersion } from '../lib/files/build-version.js';
-import { expandPathOptions } from './option-values.js';
+import { buildVersion } from '../lib/files/build-version.ts';
+import { expandPathOptions } from './option-values.ts';
 
 /** `dstack` itself, without any of its commands. */
 export function rootCommand(): Command {

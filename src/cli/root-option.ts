@@ -1,6 +1,6 @@
-import { readHex } from '../lib/encoding/hex.js';
-import { tryRead } from '../lib/errors/format-error.js';
-import { type CommandIo, readInputText } from './command-io.js';
+import { readHex } from '../lib/encoding/hex.ts';
+import { tryRead } from '../lib/errors/format-error.ts';
+import { type CommandIo, readInputText } from './command-io.ts';
 
 /** The text of `--root-ca`, which is hex or names a file. */
 export async function rootOf(root: string, io: CommandIo): Promise<string> {

@@ -1,10 +1,10 @@
-import { DstackError, messageChain } from '../lib/errors/base.js';
-import { CommandError } from '../lib/errors/command-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import type { CommandIo } from './command-io.js';
-import { type CommandResult, printResult } from './command-result.js';
-import { terminalIo } from './terminal-io.js';
+import { DstackError, messageChain } from '../lib/errors/base.ts';
+import { CommandError } from '../lib/errors/command-error.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import type { CommandIo } from './command-io.ts';
+import { type CommandResult, printResult } from './command-result.ts';
+import { terminalIo } from './terminal-io.ts';
 
 /** Runs a command that works on the user's files, prints its result and sets the exit status. */
 export async function runCommand(json: boolean, run: (io: CommandIo) => Promise<CommandResult>): Promise<void> {

@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
-import { messageChain } from '../lib/errors/base.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { countLookupTime } from '../http/client/lookup-time.js';
-import { printable } from '../lib/encoding/printable.js';
+import { messageChain } from '../lib/errors/base.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { countLookupTime } from '../http/client/lookup-time.ts';
+import { printable } from '../lib/encoding/printable.ts';
 
 /** Runs the command line of this process. Failures are one line on standard error. */
 export async function runProgram(program: Command): Promise<void> {
@@ -15,9 +15,9 @@ export async function runProgram(program: Command): Promise<void> {
       program.error(`error: argument ${at + 1} is not UTF-8 text: save the script as UTF-8`, { exitCode: 2 });
     await program.parseAsync();
   } catch (error) {
-    const { LogDestination } = await import('../daemon/log-destination.js');
-    const { openStandardError } = await import('../daemon/standard-error.js');
-    const { withRemedies } = await import('./remedies.js');
+    const { LogDestination } = await import('../daemon/log-destination.ts');
+    const { openStandardError } = await import('../daemon/standard-error.ts');
+    const { withRemedies } = await import('./remedies.ts');
     const stderr = new LogDestination(openStandardError());
     // The reason may quote a peer.
     const reason = withRemedies(messageChain(error)).replace(/[^\n\t]+/g, printable);

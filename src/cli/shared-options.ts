@@ -1,12 +1,12 @@
 // Options that several commands have.
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import type { OnlinePlaces } from './online-sources.js';
-import type { GpuServices } from '../attestation/gpu/published.js';
-import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../attestation/certificate-fetcher.js';
-import { pccsPin } from '../attestation/dcap/pccs-pin.js';
-import { readGcpProject } from '../attestation/platform-rules.js';
-import { optionValue, several } from './option-values.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
+import type { OnlinePlaces } from './online-sources.ts';
+import type { GpuServices } from '../attestation/gpu/published.ts';
+import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../attestation/certificate-fetcher.ts';
+import { pccsPin } from '../attestation/dcap/pccs-pin.ts';
+import { readGcpProject } from '../attestation/platform-rules.ts';
+import { optionValue, several } from './option-values.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
 
 export interface OnlineOptions {
   readonly pccs: readonly string[];

@@ -1,5 +1,5 @@
 import { createReadStream } from 'node:fs';
-import type { CommandResult } from './command-result.js';
+import type { CommandResult } from './command-result.ts';
 
 /** Bytes. Enough for a recording of collateral. What can hold a compose file has a limit of its own. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;
@@ -17,8 +17,8 @@ export function terminalIo() {
   return {
     /** `-` is standard input. */
     async readFile(path: string, maxBytes = MAX_FILE_BYTES): Promise<Uint8Array> {
-      const { BodyTooLarge, boundedBytes } = await import('../http/client/bounded-body.js');
-      const { withoutProgress } = await import('./progress.js');
+      const { BodyTooLarge, boundedBytes } = await import('../http/client/bounded-body.ts');
+      const { withoutProgress } = await import('./progress.ts');
       // A person may be typing the input, or a passphrase for the program that writes it.
       const bytes = await withoutProgress(() =>
         boundedBytes(path === '-' ? process.stdin : createReadStream(path), maxBytes),
@@ -38,6 +38,6 @@ export function terminalIo() {
 
 /** Runs a command, prints its result and sets the exit status. Definitions load this file, so the printer comes later. */
 export async function printOnTerminal(json: boolean, run: () => Promise<CommandResult>): Promise<void> {
-  const { printResult } = await import('./command-result.js');
+  const { printResult } = await import('./command-result.ts');
   process.exitCode = await printResult(terminalIo(), json, run);
 }

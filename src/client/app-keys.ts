@@ -1,9 +1,9 @@
-import { KEY_PROVIDERS, KNOWN_PROVIDERS } from '../attestation/key-providers.js';
-import { shortQuote } from '../lib/encoding/printable.js';
-import { hex } from '../lib/encoding/hex.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
-import { parseJsonDocument } from './json-document.js';
-import type { ResponseOf } from './messages.js';
+import { KEY_PROVIDERS, KNOWN_PROVIDERS } from '../attestation/key-providers.ts';
+import { shortQuote } from '../lib/encoding/printable.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import type { JsonFields } from '../lib/encoding/json-fields.ts';
+import { parseJsonDocument } from './json-document.ts';
+import type { ResponseOf } from './messages.ts';
 
 /**
  * The key provider of the instance, with the material for signing its certificates (notes/guest-agent.md section 3.1).

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
-import type { Fetch } from '../attestation/public-services.js';
-import type { HttpClient } from '../http/client/client.js';
+import type { Fetch } from '../attestation/public-services.ts';
+import type { HttpClient } from '../http/client/client.ts';
 
 /** An upper bound only: the caller's signal has the deadline. */
 const HEADERS_MS = 60_000;

@@ -1,6 +1,6 @@
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import type { P256Key } from '../lib/crypto/p256.js';
-import type { CsrConfig } from '../lib/x509/csr.js';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import type { P256Key } from '../lib/crypto/p256.ts';
+import type { CsrConfig } from '../lib/x509/csr.ts';
 
 /** The contents of a certificate that an application requests. */
 export interface WantedCertificate extends Pick<CsrConfig, 'serverAuth' | 'clientAuth' | 'notBefore' | 'notAfter'> {

@@ -1,19 +1,19 @@
 // Programs in JavaScript have no compiler to stop these mistakes.
 import { isUint8Array } from 'node:util/types';
-import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.js';
+import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.ts';
 import {
   checkTimeout,
   readCertificateOptions,
   readEpochs,
   readOptions,
   warnOnce,
-} from '../../sdk/typescript/src/options.js';
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import { readTcbPolicy } from '../attestation/appraisal/tcb-policy.js';
-import { PROOF_KEY_NAME, type ProofKey } from '../lib/crypto/key-proof.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
-import type { DstackKmsOptions } from './options.js';
+} from '../../sdk/typescript/src/options.ts';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.ts';
+import { readTcbPolicy } from '../attestation/appraisal/tcb-policy.ts';
+import { PROOF_KEY_NAME, type ProofKey } from '../lib/crypto/key-proof.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
+import type { DstackKmsOptions } from './options.ts';
 
 export const invalid = (message: string): ConfigError => new ConfigError('CONFIG_INVALID', message);
 

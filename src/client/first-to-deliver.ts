@@ -1,5 +1,5 @@
 // A KMS may accept a call and then stay silent for longer than the caller waits, so calls to several overlap.
-import { withTimeLimit } from '../lib/async/time-limit.js';
+import { withTimeLimit } from '../lib/async/time-limit.ts';
 
 /** Milliseconds after which the next KMS is asked too. No call to a KMS does harm when it is repeated. */
 const PATIENCE_MS = 10_000;

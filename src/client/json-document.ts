@@ -1,7 +1,7 @@
-import { isJsonObject, JsonFields } from '../lib/encoding/json-fields.js';
-import { readJson, reportRepeats } from '../lib/encoding/json.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
+import { isJsonObject, JsonFields } from '../lib/encoding/json-fields.ts';
+import { readJson, reportRepeats } from '../lib/encoding/json.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
 
 /**
  * Parses an input file whose top level is a JSON object. Errors for its fields are ConfigError CONFIG_INVALID, and never

@@ -1,4 +1,4 @@
-import { epochsOf, type WithEpochs } from './app-keys.js';
+import { epochsOf, type WithEpochs } from './app-keys.ts';
 
 /** A generation of keys (spec/key-release.md section 2). An epoch that is left out is the current one. */
 export interface EpochOptions {

@@ -1,23 +1,23 @@
 // The trust anchors in a KMS's responses, and what proves them beside its TLS key (docs/guarantees.md).
 import { createECDH } from 'node:crypto';
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
-import { TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
-import { verifyP256 } from '../lib/crypto/p256.js';
-import { recoverSecp256k1, secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
-import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.js';
-import { contextPrimitive } from '../lib/encoding/der-write.js';
-import { hex } from '../lib/encoding/hex.js';
-import { DstackError, orNull } from '../lib/errors/base.js';
-import type { FieldName, Fields, IdentityAuthority, IdentityBundle, ResponseOf, TokenKey } from './messages.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
-import { parsePemChain } from '../lib/x509/pem.js';
-import { caName, type ListedRoot } from '../lib/x509/root-list.js';
-import type { AppKeys } from './app-keys.js';
-import { onlyRoot } from './kms-server-trust.js';
-import type { KmsAppKeys } from './provision.js';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import { unverifiedAppInfo } from '../attestation/evidence/measurements.ts';
+import { TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.ts';
+import { verifyP256 } from '../lib/crypto/p256.ts';
+import { recoverSecp256k1, secp256k1PublicKey } from '../lib/crypto/secp256k1.ts';
+import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.ts';
+import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.ts';
+import { contextPrimitive } from '../lib/encoding/der-write.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import { DstackError, orNull } from '../lib/errors/base.ts';
+import type { FieldName, Fields, IdentityAuthority, IdentityBundle, ResponseOf, TokenKey } from './messages.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { type Certificate, parseCertificate } from '../lib/x509/certificate.ts';
+import { parsePemChain } from '../lib/x509/pem.ts';
+import { caName, type ListedRoot } from '../lib/x509/root-list.ts';
+import type { AppKeys } from './app-keys.ts';
+import { onlyRoot } from './kms-server-trust.ts';
+import type { KmsAppKeys } from './provision.ts';
 
 export interface KmsResponse<Read> {
   readonly fields: Read;

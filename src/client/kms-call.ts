@@ -1,15 +1,15 @@
-import { JsonFields } from '../lib/encoding/json-fields.js';
-import { isError } from '../lib/errors/base.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { prpcCall } from './prpc-call.js';
-import { avoidAddressOf, isOutdated } from '../http/client/open-connection.js';
-import { defaultRoute } from '../http/client/route.js';
-import type { OpenTransport } from '../http/client/transport.js';
-import type { ClientCertificate } from './temp-ca-certificate.js';
-import { bindKmsSession, type KmsSession, type KmsSessionOptions, tryToBind } from './kms-session.js';
-import { raTlsConnect, type RaTlsConnection, type RaTlsTarget } from './ra-tls-connect.js';
-import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
+import { JsonFields } from '../lib/encoding/json-fields.ts';
+import { isError } from '../lib/errors/base.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { prpcCall } from './prpc-call.ts';
+import { avoidAddressOf, isOutdated } from '../http/client/open-connection.ts';
+import { defaultRoute } from '../http/client/route.ts';
+import type { OpenTransport } from '../http/client/transport.ts';
+import type { ClientCertificate } from './temp-ca-certificate.ts';
+import { bindKmsSession, type KmsSession, type KmsSessionOptions, tryToBind } from './kms-session.ts';
+import { raTlsConnect, type RaTlsConnection, type RaTlsTarget } from './ra-tls-connect.ts';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.ts';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 

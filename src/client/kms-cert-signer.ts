@@ -1,10 +1,10 @@
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { ServiceError, type ServiceCode } from '../lib/errors/service-error.js';
-import type { CertificateRequest, CertSigner } from './cert-signer.js';
-import { signCsr } from '../lib/x509/csr.js';
-import type { KmsClient } from './kms-client.js';
-import type { KmsReplicas } from './kms-replicas.js';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { ServiceError, type ServiceCode } from '../lib/errors/service-error.ts';
+import type { CertificateRequest, CertSigner } from './cert-signer.ts';
+import { signCsr } from '../lib/x509/csr.ts';
+import type { KmsClient } from './kms-client.ts';
+import type { KmsReplicas } from './kms-replicas.ts';
 
 /**
  * Has the KMS sign certificates (notes/guest-agent.md section 6.1).

@@ -1,23 +1,23 @@
-import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
-import { Recent } from '../lib/async/recent.js';
-import { hex } from '../lib/encoding/hex.js';
-import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
-import { declaredKeysOf, epochsOf, sealedEnvKeyOf } from './app-keys.js';
-import type { KmsAppKeys, KmsKeySource } from './provision.js';
-import { certificateEnd } from '../lib/x509/certificate-end.js';
-import { decodeCsr } from '../lib/x509/csr.js';
-import { verifiedServerCa } from '../lib/x509/server-ca.js';
-import type { SignedChain } from './cert-signer.js';
-import { caName } from '../lib/x509/root-list.js';
+import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.ts';
+import { Recent } from '../lib/async/recent.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.ts';
+import { declaredKeysOf, epochsOf, sealedEnvKeyOf } from './app-keys.ts';
+import type { KmsAppKeys, KmsKeySource } from './provision.ts';
+import { certificateEnd } from '../lib/x509/certificate-end.ts';
+import { decodeCsr } from '../lib/x509/csr.ts';
+import { verifiedServerCa } from '../lib/x509/server-ca.ts';
+import type { SignedChain } from './cert-signer.ts';
+import { caName } from '../lib/x509/root-list.ts';
 import {
   type ClientCertificateOptions,
   makeClientCertificate,
   readTempCa,
   type TempCa,
-} from './temp-ca-certificate.js';
-import { checkEpochs, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
-import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
-import { requireExporter } from './kms-session.js';
+} from './temp-ca-certificate.ts';
+import { checkEpochs, type EpochOptions, type KeyWithEpochs } from './key-epochs.ts';
+import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.ts';
+import { requireExporter } from './kms-session.ts';
 import {
   areSignedKeys,
   checkMeta,
@@ -25,7 +25,7 @@ import {
   isSvidOfBundle,
   KmsAnchors,
   type KmsResponse,
-} from './kms-anchors.js';
+} from './kms-anchors.ts';
 import {
   checkKmsServer,
   checkKmsUsage,
@@ -34,9 +34,9 @@ import {
   onlyRoot,
   refuseTemporaryCa,
   successorOfPin,
-} from './kms-server-trust.js';
-import { BindingDemanded } from './prpc-call.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
+} from './kms-server-trust.ts';
+import { BindingDemanded } from './prpc-call.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
 export interface KmsClient extends KmsKeySource {

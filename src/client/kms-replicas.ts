@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { backoff } from '../lib/async/backoff.js';
-import { isError, messageChain } from '../lib/errors/base.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { firstToDeliver } from './first-to-deliver.js';
-import { inLookupOrder, type KmsLookup } from './lookup-order.js';
+import { backoff } from '../lib/async/backoff.ts';
+import { isError, messageChain } from '../lib/errors/base.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { firstToDeliver } from './first-to-deliver.ts';
+import { inLookupOrder, type KmsLookup } from './lookup-order.ts';
 
 /**
  * The refusal that every KMS would give. All others may be of one KMS alone: each has a policy, images and collateral of

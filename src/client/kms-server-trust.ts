@@ -1,20 +1,20 @@
-import { appraise } from '../attestation/appraisal/appraise.js';
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { evidenceInCertificate } from '../attestation/ra-tls/sent-evidence.js';
-import { hex } from '../lib/encoding/hex.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
-import { readRootList, readSpecialUsage, SPECIAL_USAGE } from '../lib/x509/dstack-extensions.js';
-import { certificatePem, parsePemChain } from '../lib/x509/pem.js';
-import type { ResponseOf } from './messages.js';
-import { importSpki } from '../lib/x509/public-key.js';
-import { followRootLinks, MAX_ROOT_LINKS } from '../lib/x509/root-links.js';
-import type { ListedRoot } from '../lib/x509/root-list.js';
-import { isSignedBy } from '../lib/x509/signature.js';
+import { appraise } from '../attestation/appraisal/appraise.ts';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.ts';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.ts';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.ts';
+import { evidenceInCertificate } from '../attestation/ra-tls/sent-evidence.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import { AppraisalError } from '../lib/errors/appraisal-error.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { VerificationError } from '../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../lib/x509/certificate.ts';
+import { readRootList, readSpecialUsage, SPECIAL_USAGE } from '../lib/x509/dstack-extensions.ts';
+import { certificatePem, parsePemChain } from '../lib/x509/pem.ts';
+import type { ResponseOf } from './messages.ts';
+import { importSpki } from '../lib/x509/public-key.ts';
+import { followRootLinks, MAX_ROOT_LINKS } from '../lib/x509/root-links.ts';
+import type { ListedRoot } from '../lib/x509/root-list.ts';
+import { isSignedBy } from '../lib/x509/signature.ts';
 
 export interface KmsServerPolicy {
   readonly verifier: AttestationVerifier;

@@ -1,21 +1,21 @@
 import { TLSSocket } from 'node:tls';
-import { appraise } from '../attestation/appraisal/appraise.js';
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { assertOfCertificate, verifySessionEvidence } from '../attestation/ra-tls/session.js';
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { stripForCertificate } from '../attestation/wire/strip.js';
-import { SESSION_EXPORTER, sessionReportData } from '../lib/crypto/session-report-data.js';
-import { hex } from '../lib/encoding/hex.js';
-import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
-import { parseCertificate } from '../lib/x509/certificate.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { appraise } from '../attestation/appraisal/appraise.ts';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.ts';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.ts';
+import { assertOfCertificate, verifySessionEvidence } from '../attestation/ra-tls/session.ts';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { stripForCertificate } from '../attestation/wire/strip.ts';
+import { SESSION_EXPORTER, sessionReportData } from '../lib/crypto/session-report-data.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.ts';
+import { AppraisalError } from '../lib/errors/appraisal-error.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { VerificationError } from '../lib/errors/verification-error.ts';
+import { parseCertificate } from '../lib/x509/certificate.ts';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
 
 const NONCE_BYTES = 32;
 

@@ -1,13 +1,13 @@
-import { type CollateralGetter, collateralKey, type QuoteCollateral } from '../attestation/collateral.js';
-import { type AttestationVerifier, createAttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import { VerifierCache } from '../attestation/evidence/verifier-cache.js';
-import type { Sources } from '../attestation/sources.js';
-import type { TrustRoots } from '../attestation/trust-roots.js';
-import { orNull } from '../lib/errors/base.js';
-import { CollateralError } from '../lib/errors/collateral-error.js';
-import { type AcceptCollateral, acceptanceAtOwnDate } from '../verifier/collateral/collateral-source.js';
-import { Revocations } from '../verifier/collateral/revocations.js';
-import { VerificationClock } from '../verifier/collateral/verification-clock.js';
+import { type CollateralGetter, collateralKey, type QuoteCollateral } from '../attestation/collateral.ts';
+import { type AttestationVerifier, createAttestationVerifier } from '../attestation/evidence/attestation-verifier.ts';
+import { VerifierCache } from '../attestation/evidence/verifier-cache.ts';
+import type { Sources } from '../attestation/sources.ts';
+import type { TrustRoots } from '../attestation/trust-roots.ts';
+import { orNull } from '../lib/errors/base.ts';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
+import { type AcceptCollateral, acceptanceAtOwnDate } from '../verifier/collateral/collateral-source.ts';
+import { Revocations } from '../verifier/collateral/revocations.ts';
+import { VerificationClock } from '../verifier/collateral/verification-clock.ts';
 
 /**
  * Verifies the evidence of a KMS as the services do: never at a time before the date of Intel's collateral. The lists of

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
-import { decodeText } from '../lib/encoding/text.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { FileError, readWholeFile } from '../lib/files/read-file.js';
-import { MAX_SYS_CONFIG_BYTES, parseSysConfig, type SysConfig } from './sys-config.js';
+import { decodeText } from '../lib/encoding/text.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { FileError, readWholeFile } from '../lib/files/read-file.ts';
+import { MAX_SYS_CONFIG_BYTES, parseSysConfig, type SysConfig } from './sys-config.ts';
 
 /** What the host says about the launch of this machine. Evidence needs it to name the OS image, and on SEV-SNP the application. */
 export type LaunchConfig = Pick<SysConfig, 'vmConfig' | 'mrConfig'>;

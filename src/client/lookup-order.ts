@@ -1,9 +1,9 @@
 // KMSs are asked one after another, so a name without an answer would delay all that come after it.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { addressesOf } from '../http/client/open-connection.js';
-import { defaultRoute } from '../http/client/route.js';
-import { destinationOf, type OpenTransport } from '../http/client/transport.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { addressesOf } from '../http/client/open-connection.ts';
+import { defaultRoute } from '../http/client/route.ts';
+import { destinationOf, type OpenTransport } from '../http/client/transport.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
 
 /** Milliseconds for which a KMS keeps its turn while its name is looked up. */
 const TURN_MS = 1_000;

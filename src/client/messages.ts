@@ -1,13 +1,13 @@
 // The prpc JSON of the messages in gen/, as types alone. The compiler checks each name of a method or a field against
 // the protos, and the client library loads no protobuf runtime.
 import type { DescMethodUnary, Message, MessageShape } from '@bufbuild/protobuf';
-import type { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.js';
-import type { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { Admin } from '../../gen/dstack/kms/v1/admin_pb.js';
-import type { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.ts';
+import type { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { Admin } from '../../gen/dstack/kms/v1/admin_pb.ts';
+import type { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import type { JsonFields } from '../lib/encoding/json-fields.ts';
 
-export type * from '../../gen/dstack/kms/v1/kms_pb.js';
+export type * from '../../gen/dstack/kms/v1/kms_pb.ts';
 
 type Named<Service extends { method: object }, Prefix extends string = ''> = {
   [Name in keyof Service['method'] & string as `${Prefix}${Capitalize<Name>}`]: Service['method'][Name];

@@ -1,7 +1,7 @@
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import type { Sources } from '../attestation/sources.js';
-import type { TrustRoots } from '../attestation/trust-roots.js';
-import type { EpochOptions } from './key-epochs.js';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.ts';
+import type { Sources } from '../attestation/sources.ts';
+import type { TrustRoots } from '../attestation/trust-roots.ts';
+import type { EpochOptions } from './key-epochs.ts';
 
 export interface DstackKmsOptions {
   /**

@@ -1,15 +1,15 @@
 // Public calls of a KMS from a machine without a TEE, which trusts nothing but a pinned root.
-import { defaultRoute } from '../http/client/route.js';
-import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
-import { equalBytes } from '../lib/encoding/bytes.js';
-import { JsonFields } from '../lib/encoding/json-fields.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { checkMeta, checkSealingKey, type KmsResponse } from './kms-anchors.js';
-import { checkKmsUsage, checkRootPin, onlyRoot } from './kms-server-trust.js';
-import { prpcUrl } from './provision.js';
-import { prpcCall } from './prpc-call.js';
-import { raTlsConnect } from './ra-tls-connect.js';
-import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
+import { defaultRoute } from '../http/client/route.ts';
+import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.ts';
+import { equalBytes } from '../lib/encoding/bytes.ts';
+import { JsonFields } from '../lib/encoding/json-fields.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { checkMeta, checkSealingKey, type KmsResponse } from './kms-anchors.ts';
+import { checkKmsUsage, checkRootPin, onlyRoot } from './kms-server-trust.ts';
+import { prpcUrl } from './provision.ts';
+import { prpcCall } from './prpc-call.ts';
+import { raTlsConnect } from './ra-tls-connect.ts';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.ts';
 
 export interface PinnedCall {
   /** The secp256k1 key of the pinned root, 33 bytes. */

@@ -1,11 +1,11 @@
 // The calls of pinned-call.ts with the generated messages, for commands. The client library does without this file,
 // which loads the protobuf runtime.
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import { decodePrpcJson } from '../http/prpc/decode-json.js';
-import { encodePrpcJson } from '../http/prpc/encode-json.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import type { KmsMethod } from './messages.js';
-import { openPinnedCall } from './pinned-call.js';
+import { decodePrpcJson } from '../http/prpc/decode-json.ts';
+import { encodePrpcJson } from '../http/prpc/encode-json.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import type { KmsMethod } from './messages.ts';
+import { openPinnedCall } from './pinned-call.ts';
 
 export interface PinnedKms {
   /** The secp256k1 key of the pinned root, 33 bytes. */

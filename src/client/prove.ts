@@ -1,9 +1,9 @@
 // The client's side of spec/key-release.md section 5.4.
-import type { P256Key } from '../lib/crypto/p256.js';
-import { makeProof, type ProofKey } from '../lib/crypto/key-proof.js';
-import { certificateReportData } from '../lib/crypto/report-data.js';
-import { defaultValidity } from '../lib/x509/validity.js';
-import type { WantedCertificate } from './cert-signer.js';
+import type { P256Key } from '../lib/crypto/p256.ts';
+import { makeProof, type ProofKey } from '../lib/crypto/key-proof.ts';
+import { certificateReportData } from '../lib/crypto/report-data.ts';
+import { defaultValidity } from '../lib/x509/validity.ts';
+import type { WantedCertificate } from './cert-signer.ts';
 
 /**
  * Makes the proof for evidence over `reportData`; null if there is no proof key. The KMS decides whether it needs one.

@@ -1,12 +1,12 @@
-import { ConfigError } from '../lib/errors/config-error.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { parseCertificate } from '../lib/x509/certificate.js';
-import { parsePemChain } from '../lib/x509/pem.js';
-import type { AppKeys, KeyProvider } from './app-keys.js';
-import { firstToDeliver } from './first-to-deliver.js';
-import type { EpochOptions } from './key-epochs.js';
-import { clearestRefusal } from './kms-replicas.js';
-import { inLookupOrder, type KmsLookup } from './lookup-order.js';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { parseCertificate } from '../lib/x509/certificate.ts';
+import { parsePemChain } from '../lib/x509/pem.ts';
+import type { AppKeys, KeyProvider } from './app-keys.ts';
+import { firstToDeliver } from './first-to-deliver.ts';
+import type { EpochOptions } from './key-epochs.ts';
+import { clearestRefusal } from './kms-replicas.ts';
+import { inLookupOrder, type KmsLookup } from './lookup-order.ts';
 
 /** Port: one verified KMS, reached over RA-TLS. */
 export interface KmsKeySource {

@@ -1,10 +1,10 @@
 import type { TLSSocket } from 'node:tls';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import type { ServiceCode } from '../lib/errors/service-error.js';
-import { BodyTooLarge } from '../http/client/bounded-body.js';
-import { readPrpcResponse } from '../http/client/prpc-response.js';
-import { requestOver, type UnpooledResponse } from '../http/client/unpooled.js';
-import { traceHeaders } from '../lib/log/trace.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import type { ServiceCode } from '../lib/errors/service-error.ts';
+import { BodyTooLarge } from '../http/client/bounded-body.ts';
+import { readPrpcResponse } from '../http/client/prpc-response.ts';
+import { requestOver, type UnpooledResponse } from '../http/client/unpooled.ts';
+import { traceHeaders } from '../lib/log/trace.ts';
 
 /** Bytes. Certificate chains with evidence are the largest responses. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;

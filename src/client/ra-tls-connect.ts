@@ -1,11 +1,11 @@
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { isUint8Array } from 'node:util/types';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { isError } from '../lib/errors/base.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { avoidAddressOf, openTls } from '../http/client/open-connection.js';
-import type { OpenTransport } from '../http/client/transport.js';
-import { rootProtocol } from '../lib/x509/root-links.js';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.ts';
+import { isError } from '../lib/errors/base.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { avoidAddressOf, openTls } from '../http/client/open-connection.ts';
+import type { OpenTransport } from '../http/client/transport.ts';
+import { rootProtocol } from '../lib/x509/root-links.ts';
 
 /** How the server must prove itself. */
 export interface ServerTrust {

@@ -1,7 +1,7 @@
 import { createPublicKey } from 'node:crypto';
-import { readHex } from '../lib/encoding/hex.js';
-import { FormatError } from '../lib/errors/format-error.js';
-import { checkRootPin } from './kms-server-trust.js';
+import { readHex } from '../lib/encoding/hex.ts';
+import { FormatError } from '../lib/errors/format-error.ts';
+import { checkRootPin } from './kms-server-trust.ts';
 
 /** The SubjectPublicKeyInfo of a KMS root CA, from its certificate (PEM) or from `ca_pubkey`. @throws FormatError */
 export function readRootPin(text: string): Uint8Array {

@@ -1,13 +1,13 @@
-import { checkSurplus, readOptions } from '../../sdk/typescript/src/options.js';
-import { seal } from '../lib/crypto/sealed-env/cipher.js';
-import { encodeEnvelope } from '../lib/crypto/sealed-env/envelope.js';
-import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
-import { readHex } from '../lib/encoding/hex.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
-import { invalid, readFlag } from './check-arguments.js';
-import { readRootPin } from './root-pin.js';
-import { fetchSealingKey } from './sealing-key.js';
+import { checkSurplus, readOptions } from '../../sdk/typescript/src/options.ts';
+import { seal } from '../lib/crypto/sealed-env/cipher.ts';
+import { encodeEnvelope } from '../lib/crypto/sealed-env/envelope.ts';
+import { encodeVariables } from '../lib/crypto/sealed-env/variables.ts';
+import { readHex } from '../lib/encoding/hex.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
+import { invalid, readFlag } from './check-arguments.ts';
+import { readRootPin } from './root-pin.ts';
+import { fetchSealingKey } from './sealing-key.ts';
 
 export interface SealEnvOptions {
   /** The KMS, `https://host:port`. */

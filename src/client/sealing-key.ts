@@ -1,14 +1,14 @@
-import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
-import type { Recipient } from '../lib/crypto/sealed-env/cipher.js';
-import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX, timestamped } from '../lib/crypto/sign-message.js';
-import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.js';
-import { hex } from '../lib/encoding/hex.js';
-import type { Fields, PublicKeyResponse, SealedEnvPubKeyResponse } from './messages.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { diagnosed } from '../lib/errors/diagnostic.js';
-import { epochsOf } from './app-keys.js';
-import { openPinnedCall } from './pinned-call.js';
+import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.ts';
+import type { Recipient } from '../lib/crypto/sealed-env/cipher.ts';
+import { recoverSecp256k1 } from '../lib/crypto/secp256k1.ts';
+import { messageDigest, SIGNED_MESSAGE_PREFIX, timestamped } from '../lib/crypto/sign-message.ts';
+import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import type { Fields, PublicKeyResponse, SealedEnvPubKeyResponse } from './messages.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { diagnosed } from '../lib/errors/diagnostic.ts';
+import { epochsOf } from './app-keys.ts';
+import { openPinnedCall } from './pinned-call.ts';
 
 export interface SealingKeyRequest {
   readonly appId: Uint8Array;

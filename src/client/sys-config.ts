@@ -1,5 +1,5 @@
-import { parseIfJson } from '../lib/encoding/json-limits.js';
-import { parseJsonDocument } from './json-document.js';
+import { parseIfJson } from '../lib/encoding/json-limits.ts';
+import { parseJsonDocument } from './json-document.ts';
 
 /** Largest file in bytes; the boot flow has the same limit (notes/guest-agent.md section 13). */
 export const MAX_SYS_CONFIG_BYTES = 32 * 1024;

@@ -1,18 +1,18 @@
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { stripForCertificate } from '../attestation/wire/strip.js';
-import { randomP256Key } from '../lib/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../lib/crypto/p256-pem.js';
-import { certificateReportData } from '../lib/crypto/report-data.js';
-import type { ResponseOf } from './messages.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { type CertificateAuthority, issuerOf, loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
-import { certificatePem } from '../lib/x509/pem.js';
-import { issueRaClient, RA_CLIENT_NAME } from '../lib/x509/profiles.js';
-import { defaultValidity } from '../lib/x509/validity.js';
-import { onlyRoot } from './kms-server-trust.js';
-import type { Prove } from './prove.js';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { stripForCertificate } from '../attestation/wire/strip.ts';
+import { randomP256Key } from '../lib/crypto/p256.ts';
+import { p256KeyFromPem, p256KeyToPem } from '../lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../lib/crypto/report-data.ts';
+import type { ResponseOf } from './messages.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { type CertificateAuthority, issuerOf, loadCertificateAuthority } from '../lib/x509/certificate-authority.ts';
+import { certificatePem } from '../lib/x509/pem.ts';
+import { issueRaClient, RA_CLIENT_NAME } from '../lib/x509/profiles.ts';
+import { defaultValidity } from '../lib/x509/validity.ts';
+import { onlyRoot } from './kms-server-trust.ts';
+import type { Prove } from './prove.ts';
 
 /** The CA that signs client certificates, and the root of the same KMS; all PEM. */
 export interface TempCa {

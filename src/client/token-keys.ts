@@ -1,9 +1,9 @@
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { NO_ISSUER, TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
-import type { ResponseOf } from './messages.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { openPinnedCall } from './pinned-call.js';
+import { NO_ISSUER, TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.ts';
+import type { ResponseOf } from './messages.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { openPinnedCall } from './pinned-call.ts';
 
 export interface TokenKeys {
   readonly issuer: string;

@@ -1,5 +1,5 @@
 // This is the only place that decides by the sentences of a service. Upstream's services send no code for these facts.
-import { messageChain } from '../lib/errors/base.js';
+import { messageChain } from '../lib/errors/base.ts';
 
 /** Upstream's services send no code for a method that they lack. */
 export function saysNoSuchMethod(error: unknown, method: string): boolean {

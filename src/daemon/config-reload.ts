@@ -1,6 +1,6 @@
-import type { Log } from '../lib/log/log.js';
-import { changedKeys, type ConfigDocument, type ConfigNews } from '../lib/config/config-files.js';
-import { messageChain } from '../lib/errors/base.js';
+import type { Log } from '../lib/log/log.ts';
+import { changedKeys, type ConfigDocument, type ConfigNews } from '../lib/config/config-files.ts';
+import { messageChain } from '../lib/errors/base.ts';
 
 export interface ConfigReloadOptions<Config> {
   readonly log: Log;

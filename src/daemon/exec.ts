@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { delimiter, isAbsolute } from 'node:path';
-import { DstackError, messageChain } from '../lib/errors/base.js';
-import { loadNative } from '../native/loader.js';
+import { DstackError, messageChain } from '../lib/errors/base.ts';
+import { loadNative } from '../native/loader.ts';
 
 export class ExecError extends DstackError<'PROGRAM_NOT_FOUND' | 'PROGRAM_NOT_EXECUTABLE'> {}
 

@@ -73,7 +73,7 @@ async function restartWith(options: readonly string[]): Promise<void> {
     return;
   }
   // Node's execve keeps only the standard streams, and the addon's also the sockets of a service manager.
-  const { loadNative } = await import('../native/loader.js');
+  const { loadNative } = await import('../native/loader.ts');
   try {
     loadNative().execute({ path: process.execPath, argv: Buffer.from([...command, ''].join('\0')) });
   } catch {

@@ -1,4 +1,4 @@
-import { loadNative } from '../native/loader.js';
+import { loadNative } from '../native/loader.ts';
 
 /** Milliseconds for the rest of an ordinary exit. */
 const EXIT_MS = 3_000;

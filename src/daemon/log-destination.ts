@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LogOutput } from './standard-error.js';
+import type { LogOutput } from './standard-error.ts';
 
 /** Bytes buffered while writing fails. */
 const MAX_KEPT = 512 * 1024;

@@ -1,7 +1,7 @@
-import { messageChain } from '../lib/errors/base.js';
-import type { PeerCredentials } from '../http/listen/listener.js';
-import { loadNative } from '../native/loader.js';
-import type { Log } from '../lib/log/log.js';
+import { messageChain } from '../lib/errors/base.ts';
+import type { PeerCredentials } from '../http/listen/listener.ts';
+import { loadNative } from '../native/loader.ts';
+import type { Log } from '../lib/log/log.ts';
 
 /** Credentials are for audit records only, so a service also serves without the addon. */
 export function peerCredentials(log: Log): PeerCredentials | null {

@@ -1,4 +1,4 @@
-import type { ServiceProcess } from './service-process.js';
+import type { ServiceProcess } from './service-process.ts';
 
 /** A service that runs until it is stopped. */
 export interface Service {

@@ -1,8 +1,8 @@
-import type { Log } from '../lib/log/log.js';
-import { messageChain } from '../lib/errors/base.js';
-import type { PassedSocket } from '../http/listen/unix.js';
-import type { NativeBinding } from '../native/binding.js';
-import { loadNative } from '../native/loader.js';
+import type { Log } from '../lib/log/log.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import type { PassedSocket } from '../http/listen/unix.ts';
+import type { NativeBinding } from '../native/binding.ts';
+import { loadNative } from '../native/loader.ts';
 
 /** A service manager, such as systemd, starts this process and watches it (notes/guest-agent.md section 4). */
 export interface ServiceManager {

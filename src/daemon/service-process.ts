@@ -1,19 +1,19 @@
 import { fstatSync } from 'node:fs';
 import inspector from 'node:inspector';
 import { type DestinationStream, type Logger, pino } from 'pino';
-import { countLookupTime } from '../http/client/lookup-time.js';
-import { printable } from '../lib/encoding/printable.js';
-import { messageChain } from '../lib/errors/base.js';
-import type { Metric } from '../lib/metrics/metric.js';
-import { loadNative } from '../native/loader.js';
-import type { Log, RecordLog } from '../lib/log/log.js';
-import { revealingOptions } from './config/node-options.js';
-import { limitExit } from './limit-exit.js';
-import { LogDestination } from './log-destination.js';
-import { findServiceManager, type ServiceManager } from './service-manager.js';
-import { openStandardError, relayStandardError } from './standard-error.js';
-import { UncaughtErrors } from './uncaught-errors.js';
-import { eventLine, isReadByPerson, TerminalLog } from './terminal-log.js';
+import { countLookupTime } from '../http/client/lookup-time.ts';
+import { printable } from '../lib/encoding/printable.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import type { Metric } from '../lib/metrics/metric.ts';
+import { loadNative } from '../native/loader.ts';
+import type { Log, RecordLog } from '../lib/log/log.ts';
+import { revealingOptions } from './config/node-options.ts';
+import { limitExit } from './limit-exit.ts';
+import { LogDestination } from './log-destination.ts';
+import { findServiceManager, type ServiceManager } from './service-manager.ts';
+import { openStandardError, relayStandardError } from './standard-error.ts';
+import { UncaughtErrors } from './uncaught-errors.ts';
+import { eventLine, isReadByPerson, TerminalLog } from './terminal-log.ts';
 
 /** The process of a service that holds keys. */
 export interface ServiceProcess {

@@ -1,6 +1,6 @@
 import { fstatSync } from 'node:fs';
 import { isatty } from 'node:tty';
-import { printable } from '../lib/encoding/printable.js';
+import { printable } from '../lib/encoding/printable.ts';
 
 /** A line of the logger. */
 interface Entry {

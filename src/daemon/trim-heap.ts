@@ -1,4 +1,4 @@
-import { loadNative } from '../native/loader.js';
+import { loadNative } from '../native/loader.ts';
 
 const EVERY_MS = 1_000;
 /** An agent stays below this under its application's prpc calls, which therefore pay nothing for it. */

@@ -1,6 +1,6 @@
-import { DstackError, messageChain } from '../lib/errors/base.js';
-import type { Log } from '../lib/log/log.js';
-import { Counter } from '../lib/metrics/counter.js';
+import { DstackError, messageChain } from '../lib/errors/base.ts';
+import type { Log } from '../lib/log/log.ts';
+import { Counter } from '../lib/metrics/counter.ts';
 
 /**
  * Handles uncaught errors and rejections (docs/design/serving.md). Before the process serves, one ends it.

@@ -1,8 +1,8 @@
 import { request } from 'node:http';
-import type { Log } from '../lib/log/log.js';
-import { messageChain } from '../lib/errors/base.js';
-import type { ListenAddress } from '../http/listen/listener.js';
-import type { ServiceManager } from './service-manager.js';
+import type { Log } from '../lib/log/log.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import type { ListenAddress } from '../http/listen/listener.ts';
+import type { ServiceManager } from './service-manager.ts';
 
 /**
  * Notifies the service manager that the process is alive, at once and then twice in each of its intervals, as long as a

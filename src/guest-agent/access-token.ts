@@ -1,6 +1,6 @@
-import { verifyEd25519 } from '../lib/crypto/ed25519.js';
-import { JsonFields } from '../lib/encoding/json-fields.js';
-import { ServiceError } from '../lib/errors/service-error.js';
+import { verifyEd25519 } from '../lib/crypto/ed25519.ts';
+import { JsonFields } from '../lib/encoding/json-fields.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
 
 /** Whose tokens count. */
 export interface TokenIssuers {

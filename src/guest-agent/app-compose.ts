@@ -1,13 +1,13 @@
-import { providerOfCompose } from '../attestation/key-providers.js';
-import { eventLogVersion } from '../attestation/launch/compose-digests.js';
-import { allowedEntries, checkRules } from '../lib/crypto/sealed-env/allowed-envs.js';
-import { sha256 } from '../lib/crypto/sha256.js';
-import { MAX_COMPOSE_BYTES } from '../lib/encoding/compose-limits.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
-import { decodeExactText } from '../lib/encoding/text.js';
-import { ConfigError } from '../lib/errors/config-error.js';
-import { FormatError, readOrThrow, tryRead } from '../lib/errors/format-error.js';
-import { parseJsonDocument } from '../client/json-document.js';
+import { providerOfCompose } from '../attestation/key-providers.ts';
+import { eventLogVersion } from '../attestation/launch/compose-digests.ts';
+import { allowedEntries, checkRules } from '../lib/crypto/sealed-env/allowed-envs.ts';
+import { sha256 } from '../lib/crypto/sha256.ts';
+import { MAX_COMPOSE_BYTES } from '../lib/encoding/compose-limits.ts';
+import type { JsonFields } from '../lib/encoding/json-fields.ts';
+import { decodeExactText } from '../lib/encoding/text.ts';
+import { ConfigError } from '../lib/errors/config-error.ts';
+import { FormatError, readOrThrow, tryRead } from '../lib/errors/format-error.ts';
+import { parseJsonDocument } from '../client/json-document.ts';
 
 export { MAX_COMPOSE_BYTES };
 

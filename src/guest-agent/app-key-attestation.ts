@@ -1,8 +1,8 @@
-import { Recent } from '../lib/async/recent.js';
-import { forVisitors } from './requester.js';
-import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.js';
-import type { QuoteAnswer, Quoter } from './quote.js';
-import type { AppSigner } from './sign.js';
+import { Recent } from '../lib/async/recent.ts';
+import { forVisitors } from './requester.ts';
+import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.ts';
+import type { QuoteAnswer, Quoter } from './quote.ts';
+import type { AppSigner } from './sign.ts';
 
 /** Evidence for the public key of Sign. @throws ServiceError INVALID_ARGUMENT for an unknown algorithm */
 export type AppKeyAttester = (algorithm: string) => Promise<QuoteAnswer>;

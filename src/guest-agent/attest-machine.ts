@@ -1,10 +1,10 @@
-import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
-import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
-import type { Quoter } from './quote.js';
-import { passedOn } from './requester.js';
-import { type StatementFields, statementOf } from './statement.js';
+import type { EvidenceOptions } from '../attestation/evidence/evidence-source.ts';
+import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.ts';
+import type { Quoter } from './quote.ts';
+import { passedOn } from './requester.ts';
+import { type StatementFields, statementOf } from './statement.ts';
 
 /** Wishes of a caller; empty byte arrays stand for none. */
 export interface MachineQuestion extends StatementFields {

@@ -1,15 +1,15 @@
-import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
-import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import type { TeeVariant } from '../attestation/tee-variant.js';
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { challengeReportData } from '../lib/crypto/report-data.js';
-import { Recent } from '../lib/async/recent.js';
-import { invalidArgument, RateLimitedError } from '../lib/errors/service-error.js';
-import type { AppInfo } from '../lib/x509/app-info-extension.js';
-import { forVisitors } from './requester.js';
-import { ownAppInfo } from './own-app-info.js';
-import { MAX_CHALLENGE_BYTES } from './statement.js';
+import { formatEventLog } from '../attestation/event-log/tdx-event-json.ts';
+import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.ts';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import type { TeeVariant } from '../attestation/tee-variant.ts';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { challengeReportData } from '../lib/crypto/report-data.ts';
+import { Recent } from '../lib/async/recent.ts';
+import { invalidArgument, RateLimitedError } from '../lib/errors/service-error.ts';
+import type { AppInfo } from '../lib/x509/app-info-extension.ts';
+import { forVisitors } from './requester.ts';
+import { ownAppInfo } from './own-app-info.ts';
+import { MAX_CHALLENGE_BYTES } from './statement.ts';
 
 /** The `/attestation` document, with everything an outside verifier needs (spec/api.md section 1.3). */
 export interface AttestationPage {

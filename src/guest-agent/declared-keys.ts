@@ -1,6 +1,6 @@
-import { Recent } from '../lib/async/recent.js';
-import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { ServiceError } from '../lib/errors/service-error.js';
+import { Recent } from '../lib/async/recent.ts';
+import { KmsClientError } from '../lib/errors/kms-client-error.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
 
 /** The only key names of the application; undefined for any. */
 type Names = readonly string[] | undefined;

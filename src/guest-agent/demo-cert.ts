@@ -1,6 +1,6 @@
-import { certificateEnd } from '../lib/x509/certificate-end.js';
-import { forVisitors } from './requester.js';
-import type { TlsKeys } from './tls-key.js';
+import { certificateEnd } from '../lib/x509/certificate-end.ts';
+import { forVisitors } from './requester.ts';
+import type { TlsKeys } from './tls-key.ts';
 
 /** The certificate that Info returns as `app_cert` (notes/guest-agent.md section 6.5). */
 export interface DemoCertificate {

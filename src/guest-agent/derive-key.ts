@@ -1,10 +1,10 @@
-import { BoundedMap } from '../lib/async/bounded-map.js';
-import { ed25519Key } from '../lib/crypto/ed25519.js';
-import { hkdfChildrenOf } from '../lib/crypto/hkdf.js';
-import { secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
-import { signPurpose } from '../lib/crypto/sign-message.js';
-import type { AppKeys } from '../client/app-keys.js';
-import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.js';
+import { BoundedMap } from '../lib/async/bounded-map.ts';
+import { ed25519Key } from '../lib/crypto/ed25519.ts';
+import { hkdfChildrenOf } from '../lib/crypto/hkdf.ts';
+import { secp256k1PublicKey } from '../lib/crypto/secp256k1.ts';
+import { signPurpose } from '../lib/crypto/sign-message.ts';
+import type { AppKeys } from '../client/app-keys.ts';
+import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.ts';
 
 export interface KeyRequest {
   readonly path: string;

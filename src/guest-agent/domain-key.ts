@@ -1,12 +1,12 @@
-import { BoundedMap } from '../lib/async/bounded-map.js';
-import { ed25519Key } from '../lib/crypto/ed25519.js';
-import { HKDF_SALT, hkdfSha256 } from '../lib/crypto/hkdf.js';
-import { keccak256 } from '../lib/crypto/keccak.js';
-import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from '../lib/crypto/secp256k1.js';
-import { uint32 } from '../lib/encoding/bytes.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import type { AppKeys } from '../client/app-keys.js';
-import type { KeyAlgorithm } from './key-algorithm.js';
+import { BoundedMap } from '../lib/async/bounded-map.ts';
+import { ed25519Key } from '../lib/crypto/ed25519.ts';
+import { HKDF_SALT, hkdfSha256 } from '../lib/crypto/hkdf.ts';
+import { keccak256 } from '../lib/crypto/keccak.ts';
+import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from '../lib/crypto/secp256k1.ts';
+import { uint32 } from '../lib/encoding/bytes.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import type { AppKeys } from '../client/app-keys.ts';
+import type { KeyAlgorithm } from './key-algorithm.ts';
 
 export interface DomainKeyRequest {
   readonly domain: string;

@@ -1,5 +1,5 @@
-import type { Log } from '../lib/log/log.js';
-import type { IfDeclared } from './declared-keys.js';
+import type { Log } from '../lib/log/log.ts';
+import type { IfDeclared } from './declared-keys.ts';
 
 /** The methods that take a key's name. */
 type KeyMethod = 'GuestAgent.GetKey' | 'DstackGuest.GetKey' | 'Tappd.DeriveKey' | 'Tappd.DeriveK256Key';

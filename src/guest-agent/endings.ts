@@ -1,8 +1,8 @@
-import type { AppKeys } from '../client/app-keys.js';
-import type { Log } from '../lib/log/log.js';
-import type { Metric } from '../lib/metrics/metric.js';
-import { certificateEnd } from '../lib/x509/certificate-end.js';
-import { type Ending, type EndingKind, endingMetrics, mostUrgent, stateOf } from '../lib/x509/ending.js';
+import type { AppKeys } from '../client/app-keys.ts';
+import type { Log } from '../lib/log/log.ts';
+import type { Metric } from '../lib/metrics/metric.ts';
+import { certificateEnd } from '../lib/x509/certificate-end.ts';
+import { type Ending, type EndingKind, endingMetrics, mostUrgent, stateOf } from '../lib/x509/ending.ts';
 
 const DAY = 86_400;
 const TICK_MS = 5_000;

@@ -1,12 +1,12 @@
-import { BoundedMap } from '../lib/async/bounded-map.js';
-import { perObject } from '../lib/async/per-object.js';
-import { Recent } from '../lib/async/recent.js';
-import { proofKeyOf } from '../lib/crypto/key-proof.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import type { AppKeys } from '../client/app-keys.js';
-import { type Prove, proveWith } from '../client/prove.js';
-import { type AppKey, createKeyDeriver, type KeyRequest } from './derive-key.js';
-import { createDomainKeyDeriver, type DomainKey, type DomainKeyRequest } from './domain-key.js';
+import { BoundedMap } from '../lib/async/bounded-map.ts';
+import { perObject } from '../lib/async/per-object.ts';
+import { Recent } from '../lib/async/recent.ts';
+import { proofKeyOf } from '../lib/crypto/key-proof.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import type { AppKeys } from '../client/app-keys.ts';
+import { type Prove, proveWith } from '../client/prove.ts';
+import { type AppKey, createKeyDeriver, type KeyRequest } from './derive-key.ts';
+import { createDomainKeyDeriver, type DomainKey, type DomainKeyRequest } from './domain-key.ts';
 
 export interface EpochPair {
   readonly rootEpoch: number;

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../lib/async/bounded-map.js';
+import { BoundedMap } from '../lib/async/bounded-map.ts';
 
 /** Limits on evidence made for the public (spec/api.md section 1.3). */
 export interface FreshLimitOptions {

@@ -1,7 +1,7 @@
-import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
-import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { gpuBindingReportData, gpuNonce } from '../attestation/gpu/binding.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
+import type { EvidenceOptions } from '../attestation/evidence/evidence-source.ts';
+import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.ts';
+import { gpuBindingReportData, gpuNonce } from '../attestation/gpu/binding.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
 
 /** Length of a nonce, of a verifier's challenge, and of the hash of a session key. */
 const LENGTH = 32;

@@ -1,6 +1,6 @@
-import type { GpuReading } from '../attestation/evidence/gpu-source.js';
-import { gauge, type Metric } from '../lib/metrics/metric.js';
-import type { GpuSample } from './gpu-sampler.js';
+import type { GpuReading } from '../attestation/evidence/gpu-source.ts';
+import { gauge, type Metric } from '../lib/metrics/metric.ts';
+import type { GpuSample } from './gpu-sampler.ts';
 
 /** The GPUs' figures under upstream's names (notes/guest-agent.md section 9.2). A missing figure has no sample. */
 export function gpuMetrics({ gpus, error, ccReady, ccEnabled, ageMs }: GpuSample): readonly Metric[] {

@@ -1,8 +1,8 @@
-import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
-import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { ServiceError } from '../lib/errors/service-error.js';
-import { type AttestationPage, type AttestationPageOptions, page, tooMuchAsked } from './attestation-page.js';
-import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
+import type { EvidenceOptions } from '../attestation/evidence/evidence-source.ts';
+import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import { type AttestationPage, type AttestationPageOptions, page, tooMuchAsked } from './attestation-page.ts';
+import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.ts';
 
 /** The `/attestation` document of a machine that vouches for its GPUs (spec/api.md section 1.3). */
 export interface GpuPage extends AttestationPage {

@@ -1,5 +1,5 @@
-import type { GpuFigures, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { messageChain } from '../lib/errors/base.js';
+import type { GpuFigures, GpuSource } from '../attestation/evidence/gpu-source.ts';
+import { messageChain } from '../lib/errors/base.ts';
 
 /** The last reading of the GPUs (notes/guest-agent.md section 10). */
 export interface GpuSample extends GpuFigures {

@@ -1,16 +1,16 @@
 import { isUtf8 } from 'node:buffer';
-import { tdxEventJson } from '../attestation/event-log/tdx-event-json.js';
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { Recent } from '../lib/async/recent.js';
-import { tdReportOf } from '../attestation/tdx/quote.js';
-import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
-import { hex } from '../lib/encoding/hex.js';
-import { utf8 } from '../lib/encoding/utf8.js';
-import type { AppInfo } from '../lib/x509/app-info-extension.js';
-import type { AppCompose } from './app-compose.js';
-import { ownRequester } from './requester.js';
-import { ownAppInfo } from './own-app-info.js';
+import { tdxEventJson } from '../attestation/event-log/tdx-event-json.ts';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { Recent } from '../lib/async/recent.ts';
+import { tdReportOf } from '../attestation/tdx/quote.ts';
+import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import { utf8 } from '../lib/encoding/utf8.ts';
+import type { AppInfo } from '../lib/x509/app-info-extension.ts';
+import type { AppCompose } from './app-compose.ts';
+import { ownRequester } from './requester.ts';
+import { ownAppInfo } from './own-app-info.ts';
 
 /** Source data of Info, in both generations (notes/guest-agent.md section 6.5, notes/guest-api-v1.md section 9). */
 export interface InstanceInfo {

@@ -1,4 +1,4 @@
-import { invalidArgument } from '../lib/errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.ts';
 
 export type KeyAlgorithm = 'secp256k1' | 'ed25519';
 

@@ -1,13 +1,13 @@
 import { timingSafeEqual } from 'node:crypto';
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { isTokenReportData } from '../lib/crypto/jwt-svid.js';
-import { makeProofForAgent, PROOF_KEY_NAME } from '../lib/crypto/key-proof.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import type { WantedCertificate } from '../client/cert-signer.js';
-import { isForCallsToKms } from '../client/prove.js';
-import type { Quoter } from './quote.js';
-import { reportDataOf, type Statement } from './statement.js';
-import type { TlsKeys } from './tls-key.js';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { isTokenReportData } from '../lib/crypto/jwt-svid.ts';
+import { makeProofForAgent, PROOF_KEY_NAME } from '../lib/crypto/key-proof.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import type { WantedCertificate } from '../client/cert-signer.ts';
+import { isForCallsToKms } from '../client/prove.ts';
+import type { Quoter } from './quote.ts';
+import { reportDataOf, type Statement } from './statement.ts';
+import type { TlsKeys } from './tls-key.ts';
 
 /** The makers of evidence and certificates for applications. */
 export interface EvidenceMakers {

@@ -1,12 +1,12 @@
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { stripForCertificate } from '../attestation/wire/strip.js';
-import { p256KeyFromPem } from '../lib/crypto/p256-pem.js';
-import { loadCertificateAuthority, uncheckedSigner } from '../lib/x509/certificate-authority.js';
-import { certificatePem } from '../lib/x509/pem.js';
-import { issueAppLeaf } from '../lib/x509/profiles.js';
-import { defaultValidity, type Validity } from '../lib/x509/validity.js';
-import type { CertSigner, WantedCertificate } from '../client/cert-signer.js';
-import { ownAppInfo } from './own-app-info.js';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { stripForCertificate } from '../attestation/wire/strip.ts';
+import { p256KeyFromPem } from '../lib/crypto/p256-pem.ts';
+import { loadCertificateAuthority, uncheckedSigner } from '../lib/x509/certificate-authority.ts';
+import { certificatePem } from '../lib/x509/pem.ts';
+import { issueAppLeaf } from '../lib/x509/profiles.ts';
+import { defaultValidity, type Validity } from '../lib/x509/validity.ts';
+import type { CertSigner, WantedCertificate } from '../client/cert-signer.ts';
+import { ownAppInfo } from './own-app-info.ts';
 
 export interface LocalCertSignerOptions {
   /** PKCS#8 PEM. */

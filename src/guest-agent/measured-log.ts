@@ -1,9 +1,9 @@
-import { isBootEvent } from '../attestation/event-log/boot-event-names.js';
-import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { AdmitEvent, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { bytesInCertificate } from '../attestation/wire/events-in-certificate.js';
-import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
-import { unsupportedPlatform } from './unsupported-platform.js';
+import { isBootEvent } from '../attestation/event-log/boot-event-names.ts';
+import type { RuntimeEvent } from '../attestation/evidence/attestation.ts';
+import type { AdmitEvent, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { bytesInCertificate } from '../attestation/wire/events-in-certificate.ts';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.ts';
+import { unsupportedPlatform } from './unsupported-platform.ts';
 
 /** Longest event name in bytes of UTF-8. */
 const MAX_EVENT_NAME = 256;

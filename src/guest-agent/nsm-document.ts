@@ -1,7 +1,7 @@
-import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { hasTdx } from './quote.js';
-import { unsupportedPlatform } from './unsupported-platform.js';
+import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { hasTdx } from './quote.ts';
+import { unsupportedPlatform } from './unsupported-platform.ts';
 
 /** Limits in bytes of the Nitro Security Module (AWS Nitro Enclaves NSM API, attestation process). */
 const LIMITS = { userData: 512, nonce: 512, publicKey: 1024 } as const;

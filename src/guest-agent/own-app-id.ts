@@ -1,8 +1,8 @@
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { Recent } from '../lib/async/recent.js';
-import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
-import { ownAppInfo } from './own-app-info.js';
-import { forVisitors } from './requester.js';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { Recent } from '../lib/async/recent.ts';
+import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.ts';
+import { ownAppInfo } from './own-app-info.ts';
+import { forVisitors } from './requester.ts';
 
 /**
  * The application id that this instance's evidence names, 20 bytes; null when it names none. It never changes, so

@@ -1,8 +1,8 @@
-import { DstackError, orNull } from '../lib/errors/base.js';
-import type { AppInfo } from '../lib/x509/app-info-extension.js';
-import type { Attestation } from '../attestation/evidence/attestation.js';
-import { claimedDeviceId } from '../attestation/evidence/claimed-device-id.js';
-import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
+import { DstackError, orNull } from '../lib/errors/base.ts';
+import type { AppInfo } from '../lib/x509/app-info-extension.ts';
+import type { Attestation } from '../attestation/evidence/attestation.ts';
+import { claimedDeviceId } from '../attestation/evidence/claimed-device-id.ts';
+import { unverifiedAppInfo } from '../attestation/evidence/measurements.ts';
 
 /**
  * The application's identity in the instance's own evidence, at run time. Always read as V1, in which a whole system

@@ -1,12 +1,12 @@
-import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
-import type { Attestation, TdxEvent } from '../attestation/evidence/attestation.js';
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { rtmrsOf } from '../attestation/tdx/quote.js';
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
-import { passedOn } from './requester.js';
-import { reportDataOf, type Statement } from './statement.js';
-import { unsupportedPlatform } from './unsupported-platform.js';
+import { formatEventLog } from '../attestation/event-log/tdx-event-json.ts';
+import type { Attestation, TdxEvent } from '../attestation/evidence/attestation.ts';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { rtmrsOf } from '../attestation/tdx/quote.ts';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { stripForQuoteAnswer } from '../attestation/wire/strip.ts';
+import { passedOn } from './requester.ts';
+import { reportDataOf, type Statement } from './statement.ts';
+import { unsupportedPlatform } from './unsupported-platform.ts';
 
 const NONE = new Uint8Array();
 

@@ -1,4 +1,4 @@
-import type { EvidenceOptions, Requester } from '../attestation/evidence/evidence-source.js';
+import type { EvidenceOptions, Requester } from '../attestation/evidence/evidence-source.ts';
 
 /**
  * Less than the 30 s limit of a call, so that callers who wait for shared evidence get an error that says why there is

@@ -1,8 +1,8 @@
-import { hex } from '../lib/encoding/hex.js';
-import { ServiceError } from '../lib/errors/service-error.js';
-import { ownIssuer, scopesOfToken } from './access-token.js';
-import type { ExternalAccess } from './config/external-access-config.js';
-import type { DomainKeyDeriver } from './domain-key.js';
+import { hex } from '../lib/encoding/hex.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import { ownIssuer, scopesOfToken } from './access-token.ts';
+import type { ExternalAccess } from './config/external-access-config.ts';
+import type { DomainKeyDeriver } from './domain-key.ts';
 
 /** Name of the key with which processes of the application sign tokens; they get it with GetKey of `/v1`. */
 const ISSUER_DOMAIN = 'dstack:guest-api:issuer:v1';

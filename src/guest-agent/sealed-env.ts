@@ -1,10 +1,10 @@
-import { checkNames, checkValues } from '../lib/crypto/sealed-env/allowed-envs.js';
-import { decodeEnvelope, type Envelope } from '../lib/crypto/sealed-env/envelope.js';
-import { decodeVariables, type Variables } from '../lib/crypto/sealed-env/variables.js';
-import { FormatError } from '../lib/errors/format-error.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import type { AppCompose } from './app-compose.js';
-import { bootEpochs, type EpochKeys, type KeysOfEpochs } from './epoch-keys.js';
+import { checkNames, checkValues } from '../lib/crypto/sealed-env/allowed-envs.ts';
+import { decodeEnvelope, type Envelope } from '../lib/crypto/sealed-env/envelope.ts';
+import { decodeVariables, type Variables } from '../lib/crypto/sealed-env/variables.ts';
+import { FormatError } from '../lib/errors/format-error.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import type { AppCompose } from './app-compose.ts';
+import { bootEpochs, type EpochKeys, type KeysOfEpochs } from './epoch-keys.ts';
 
 export interface SealedEnvInputs {
   readonly keys: EpochKeys;
@@ -32,7 +32,7 @@ export async function openSealedEnv(file: Uint8Array, inputs: SealedEnvInputs): 
 }
 
 async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uint8Array> {
-  const { open } = await import('../lib/crypto/sealed-env/cipher.js');
+  const { open } = await import('../lib/crypto/sealed-env/cipher.ts');
   for await (const keys of candidateKeys(envelope, inputs)) {
     const secret = envelope.epochs === null ? keys.envCryptKey : keys.sealedEnvKey;
     if (secret?.length !== 32)

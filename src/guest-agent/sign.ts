@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import { type Ed25519Key, ed25519Key } from '../lib/crypto/ed25519.js';
-import { secp256k1PublicKey, signSecp256k1 } from '../lib/crypto/secp256k1.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import type { AppKey, KeyDeriver } from './derive-key.js';
-import { type KeyAlgorithm, parseSignAlgorithm, type SignAlgorithm } from './key-algorithm.js';
+import { type Ed25519Key, ed25519Key } from '../lib/crypto/ed25519.ts';
+import { secp256k1PublicKey, signSecp256k1 } from '../lib/crypto/secp256k1.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import type { AppKey, KeyDeriver } from './derive-key.ts';
+import { type KeyAlgorithm, parseSignAlgorithm, type SignAlgorithm } from './key-algorithm.ts';
 
 /** The answer of Sign (spec/key-release.md section 4.1). */
 export interface SignedData {

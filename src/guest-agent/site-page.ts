@@ -1,11 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { AttestInTurn } from '../attestation/evidence/evidence-source.js';
-import { outcomeOf } from '../attester/quote-outcome.js';
-import { ChallengeTree, type InclusionProof, siteReportData } from '../lib/crypto/site-statement.js';
-import { abandoned } from '../lib/errors/evidence-source-error.js';
-import { type AttestationPage, page, type PageFacts, tooMuchAsked } from './attestation-page.js';
-import { forSite } from './requester.js';
-import type { SitePlaces } from './site-places.js';
+import type { AttestInTurn } from '../attestation/evidence/evidence-source.ts';
+import { outcomeOf } from '../attester/quote-outcome.ts';
+import { ChallengeTree, type InclusionProof, siteReportData } from '../lib/crypto/site-statement.ts';
+import { abandoned } from '../lib/errors/evidence-source-error.ts';
+import { type AttestationPage, page, type PageFacts, tooMuchAsked } from './attestation-page.ts';
+import { forSite } from './requester.ts';
+import type { SitePlaces } from './site-places.ts';
 
 /** The answer to one site challenge (spec/signed-data.md section 6). */
 export interface SitePage {

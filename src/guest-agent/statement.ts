@@ -4,9 +4,9 @@ import {
   paddedReportData,
   REPORT_DATA_TAG,
   taggedReportData,
-} from '../lib/crypto/report-data.js';
-import { equalBytes } from '../lib/encoding/bytes.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
+} from '../lib/crypto/report-data.ts';
+import { equalBytes } from '../lib/encoding/bytes.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
 
 /** Bytes that a stranger may have chosen. The agent tags and hashes them. */
 export interface Challenge {

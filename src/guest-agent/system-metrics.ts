@@ -1,5 +1,5 @@
-import { gauge, type Labels, type Metric } from '../lib/metrics/metric.js';
-import type { Disk, SystemFigures } from './machine.js';
+import { gauge, type Labels, type Metric } from '../lib/metrics/metric.ts';
+import type { Disk, SystemFigures } from './machine.ts';
 
 /** The machine's figures under the names that existing dashboards read (notes/guest-agent.md section 9.2). */
 export function systemMetrics(system: SystemFigures): readonly Metric[] {

@@ -1,10 +1,10 @@
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/report-data.js';
-import { isReportDataHash } from '../lib/crypto/report-data-hash.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { hasTdx, type Quoter } from './quote.js';
-import { MAX_CHALLENGE_BYTES, SITE_STATEMENT_BYTES } from './statement.js';
-import { unsupportedPlatform } from './unsupported-platform.js';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/report-data.ts';
+import { isReportDataHash } from '../lib/crypto/report-data-hash.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { hasTdx, type Quoter } from './quote.ts';
+import { MAX_CHALLENGE_BYTES, SITE_STATEMENT_BYTES } from './statement.ts';
+import { unsupportedPlatform } from './unsupported-platform.ts';
 
 /** Content and hashing for a Tappd quote (notes/guest-agent.md section 7). */
 export interface TaggedQuoteRequest {

@@ -1,12 +1,12 @@
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { type P256Key, p256ChildKey, randomP256Key } from '../lib/crypto/p256.js';
-import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
-import { certificateReportData } from '../lib/crypto/report-data.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { withContext } from '../lib/errors/with-context.js';
-import { LAST_SECOND } from '../lib/x509/validity.js';
-import type { CertificateRequest, CertSigner, SignedChain, WantedCertificate } from '../client/cert-signer.js';
-import { type Prove, proofForCertificate } from '../client/prove.js';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { type P256Key, p256ChildKey, randomP256Key } from '../lib/crypto/p256.ts';
+import { p256KeyToPem } from '../lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../lib/crypto/report-data.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { withContext } from '../lib/errors/with-context.ts';
+import { LAST_SECOND } from '../lib/x509/validity.ts';
+import type { CertificateRequest, CertSigner, SignedChain, WantedCertificate } from '../client/cert-signer.ts';
+import { type Prove, proofForCertificate } from '../client/prove.ts';
 
 /** A key with its certificate chain, as returned by GetTlsKey and Tappd.DeriveKey. */
 export interface TlsKey extends SignedChain {

@@ -1,5 +1,5 @@
-import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.js';
-import { ServiceError } from '../lib/errors/service-error.js';
+import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
 
 /**
  * The error for a call this platform does not support; names the platform and the call to use instead (spec/api.md

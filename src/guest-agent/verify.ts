@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import { verifyEd25519 } from '../lib/crypto/ed25519.js';
-import { KeyMaterialError } from '../lib/crypto/key-error.js';
-import { verifySecp256k1 } from '../lib/crypto/secp256k1.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { parseSignAlgorithm } from './key-algorithm.js';
+import { verifyEd25519 } from '../lib/crypto/ed25519.ts';
+import { KeyMaterialError } from '../lib/crypto/key-error.ts';
+import { verifySecp256k1 } from '../lib/crypto/secp256k1.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { parseSignAlgorithm } from './key-algorithm.ts';
 
 export interface VerifyRequest {
   readonly algorithm: string;

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http';
-import { type Connection, nodeResponse, type RequestHandler } from './connection.js';
-import { parseTarget } from './request-target.js';
+import { type Connection, nodeResponse, type RequestHandler } from './connection.ts';
+import { parseTarget } from './request-target.ts';
 
 export interface Gate {
   /** `busy` for credentials that were not checked. */

@@ -1,4 +1,4 @@
-import type { Door } from './method.js';
+import type { Door } from './method.ts';
 
 /** One finished call. Written for every door, refusals included; holds no payload and no secret. */
 export interface AuditRecord {

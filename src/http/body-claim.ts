@@ -1,4 +1,4 @@
-import type { Shares } from './caller/shares.js';
+import type { Shares } from './caller/shares.ts';
 
 /** The least a body counts as, in bytes: a request costs memory before any of its body has arrived. */
 export const LEAST_CLAIM = 16 * 1024;

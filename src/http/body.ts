@@ -1,10 +1,10 @@
-import type { Shares } from './caller/shares.js';
-import { ByteWriter } from '../lib/encoding/byte-writer.js';
-import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
-import { BodyClaim } from './body-claim.js';
-import type { Call } from './call.js';
-import type { HttpRequest } from './connection.js';
-import { Http2Request } from './http2-messages.js';
+import type { Shares } from './caller/shares.ts';
+import { ByteWriter } from '../lib/encoding/byte-writer.ts';
+import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.ts';
+import { BodyClaim } from './body-claim.ts';
+import type { Call } from './call.ts';
+import type { HttpRequest } from './connection.ts';
+import { Http2Request } from './http2-messages.ts';
 
 export const NO_BODY = new Uint8Array(0);
 

@@ -1,10 +1,10 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
-import { ServiceError } from '../lib/errors/service-error.js';
-import type { ProtocolHandler } from './exchange.js';
-import type { Pipeline } from './pipeline.js';
-import { encodePrpcErrorJson } from './prpc/encode-error.js';
-import type { Responder } from './respond.js';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import type { ProtocolHandler } from './exchange.ts';
+import type { Pipeline } from './pipeline.ts';
+import { encodePrpcErrorJson } from './prpc/encode-error.ts';
+import type { Responder } from './respond.ts';
 
 /** Limits for browsers on a listener without authentication, so that pages of other sites cannot act through them. */
 export interface BrowserRules {

@@ -1,6 +1,6 @@
-import { messageChain } from '../lib/errors/base.js';
-import { type Log, reasonOf } from '../lib/log/log.js';
-import type { Audit } from './audit-record.js';
+import { messageChain } from '../lib/errors/base.ts';
+import { type Log, reasonOf } from '../lib/log/log.ts';
+import type { Audit } from './audit-record.ts';
 
 /** Balancers, kubelets, Prometheus and replicas call these procedures every few seconds. */
 export const PROBES: ReadonlySet<string> = new Set([

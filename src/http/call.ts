@@ -1,11 +1,11 @@
-import { type Caller, type CallerEvidence, unattested } from './caller/caller.js';
-import type { TlsSession } from './caller/tls-session.js';
-import { ServiceError } from '../lib/errors/service-error.js';
-import type { Abortable } from '../lib/async/call-scheduler.js';
-import { Trace } from '../lib/log/trace.js';
-import type { BodyClaim } from './body-claim.js';
-import type { Connection, HttpResponse } from './connection.js';
-import type { CallContext, Door } from './method.js';
+import { type Caller, type CallerEvidence, unattested } from './caller/caller.ts';
+import type { TlsSession } from './caller/tls-session.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import type { Abortable } from '../lib/async/call-scheduler.ts';
+import { Trace } from '../lib/log/trace.ts';
+import type { BodyClaim } from './body-claim.ts';
+import type { Connection, HttpResponse } from './connection.ts';
+import type { CallContext, Door } from './method.ts';
 
 /**
  * One call on its way through the pipeline. The abort signal is created only when a handler asks for it: most do not,

@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Http2ServerResponse } from 'node:http2';
-import type { Caller, Peer } from './caller/caller.js';
-import type { TlsSession } from './caller/tls-session.js';
-import { type Http2Request, Http2Response } from './http2-messages.js';
+import type { Caller, Peer } from './caller/caller.ts';
+import type { TlsSession } from './caller/tls-session.ts';
+import { type Http2Request, Http2Response } from './http2-messages.ts';
 
 export type HttpRequest = IncomingMessage | Http2Request;
 export type HttpResponse = ServerResponse | Http2Response;

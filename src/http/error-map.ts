@@ -1,11 +1,11 @@
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
-import { DstackError, joinMessages } from '../lib/errors/base.js';
-import { type CollateralCode, NoLookups } from '../lib/errors/collateral-error.js';
-import { type EvidenceSourceCode, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { type KmsClientCode, kmsCodeOf } from '../lib/errors/kms-client-error.js';
-import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
-import { PayloadTooLargeError, type ServiceCode, ServiceError } from '../lib/errors/service-error.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.ts';
+import { DstackError, joinMessages } from '../lib/errors/base.ts';
+import { type CollateralCode, NoLookups } from '../lib/errors/collateral-error.ts';
+import { type EvidenceSourceCode, EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { type KmsClientCode, kmsCodeOf } from '../lib/errors/kms-client-error.ts';
+import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.ts';
+import { PayloadTooLargeError, type ServiceCode, ServiceError } from '../lib/errors/service-error.ts';
+import { VerificationError } from '../lib/errors/verification-error.ts';
 
 const OUTAGES: ReadonlySet<string> = new Set<PolicyCode | CollateralCode | KmsClientCode>([
   'BACKEND_UNAVAILABLE',

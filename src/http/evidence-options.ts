@@ -1,6 +1,6 @@
-import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
-import { fairnessKey } from './caller/peer-key.js';
-import type { CallContext } from './method.js';
+import type { EvidenceOptions } from '../attestation/evidence/evidence-source.ts';
+import { fairnessKey } from './caller/peer-key.ts';
+import type { CallContext } from './method.ts';
 
 /** Evidence made for a caller: it queues by the caller's fairness key, and ends with its deadline or connection. */
 export function evidenceOptions({ caller, signal, waitMs }: CallContext): EvidenceOptions {

@@ -1,8 +1,8 @@
 import type { DescField, DescMessage } from '@bufbuild/protobuf';
 import { BinaryReader } from '@bufbuild/protobuf/wire';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { JsonReader, OPEN_OBJECT } from './prpc/json-parse.js';
-import { shortened } from './prpc/json-scalar.js';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { JsonReader, OPEN_OBJECT } from './prpc/json-parse.ts';
+import { shortened } from './prpc/json-scalar.ts';
 
 // For methods with the option `exact`: a request in which a decoder would drop anything is refused, at any depth. A
 // `null` is an absent field, so nothing is dropped with it. Each function throws INVALID_ARGUMENT.

@@ -1,5 +1,5 @@
-import type { Connection, HttpRequest, HttpResponse } from './connection.js';
-import type { RequestTarget } from './request-target.js';
+import type { Connection, HttpRequest, HttpResponse } from './connection.ts';
+import type { RequestTarget } from './request-target.ts';
 
 /** One HTTP request with everything a door needs to answer it. */
 export interface Exchange {

@@ -1,16 +1,16 @@
 import type { DescService } from '@bufbuild/protobuf';
-import type { Caller } from './caller/caller.js';
-import type { WatchShares } from './caller/shares.js';
-import type { ServiceCode } from '../lib/errors/service-error.js';
-import type { AccessTable } from './access.js';
-import type { Audit } from './audit-record.js';
-import type { BrowserRules } from './browser-door.js';
-import type { MethodBinding } from './method.js';
-import type { OpenapiDocument } from './rest/openapi-url.js';
-import type { WireError } from './error-map.js';
-import type { PlainRoute } from './rest/plain-route.js';
-import type { ScopeRules } from './scope-gate.js';
-import type { StreamBinding } from './server-stream.js';
+import type { Caller } from './caller/caller.ts';
+import type { WatchShares } from './caller/shares.ts';
+import type { ServiceCode } from '../lib/errors/service-error.ts';
+import type { AccessTable } from './access.ts';
+import type { Audit } from './audit-record.ts';
+import type { BrowserRules } from './browser-door.ts';
+import type { MethodBinding } from './method.ts';
+import type { OpenapiDocument } from './rest/openapi-url.ts';
+import type { WireError } from './error-map.ts';
+import type { PlainRoute } from './rest/plain-route.ts';
+import type { ScopeRules } from './scope-gate.ts';
+import type { StreamBinding } from './server-stream.ts';
 
 export type StatusByCause = (error: unknown, wire: WireError) => number;
 

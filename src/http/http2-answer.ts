@@ -1,9 +1,9 @@
 import { EventEmitter } from 'node:events';
 import { constants, type ServerHttp2Stream } from 'node:http2';
-import type { Connection } from './connection.js';
-import { type Http2Response, ignore } from './http2-messages.js';
-import { LARGE_ANSWER } from './large-answers.js';
-import { type UnsentAnswers, writeInPieces } from './unsent-answers.js';
+import type { Connection } from './connection.ts';
+import { type Http2Response, ignore } from './http2-messages.ts';
+import { LARGE_ANSWER } from './large-answers.ts';
+import { type UnsentAnswers, writeInPieces } from './unsent-answers.ts';
 
 type Headers = Readonly<Record<string, string>>;
 

@@ -1,4 +1,4 @@
-import type { RequestHandler } from './connection.js';
+import type { RequestHandler } from './connection.ts';
 
 /** The handler of a listener that opens before there is anything to serve: requests wait for the first `become`. */
 export class LateHandler {

@@ -1,7 +1,7 @@
 import type { DescMessage, DescMethod, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import type { Abortable } from '../lib/async/call-scheduler.js';
-import type { Caller, CallerEvidence } from './caller/caller.js';
-import type { TlsSession } from './caller/tls-session.js';
+import type { Abortable } from '../lib/async/call-scheduler.ts';
+import type { Caller, CallerEvidence } from './caller/caller.ts';
+import type { TlsSession } from './caller/tls-session.ts';
 
 /** The protocol of a call. It never decides who may call. */
 export type Door = 'connect' | 'grpc' | 'grpc-web' | 'prpc' | 'plain';

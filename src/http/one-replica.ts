@@ -1,5 +1,5 @@
-import { nodeResponse, type RequestHandler } from './connection.js';
-import { encodePrpcErrorJson } from './prpc/encode-error.js';
+import { nodeResponse, type RequestHandler } from './connection.ts';
+import { encodePrpcErrorJson } from './prpc/encode-error.ts';
 
 /** Names one process of a KMS. It finds mistakes and proves nothing (spec/replicas.md section 6). */
 export const REPLICA_HEADER = 'dstack-replica';

@@ -1,16 +1,16 @@
 import { randomUUID } from 'node:crypto';
-import { type Caller, peerText } from './caller/caller.js';
-import type { Shares } from './caller/shares.js';
-import { ServiceError } from '../lib/errors/service-error.js';
-import { withContext } from '../lib/errors/with-context.js';
-import { REQUEST_ID, withTrace } from '../lib/log/trace.js';
-import type { AccessTable } from './access.js';
-import { Call } from './call.js';
-import { REFLECTION_PROCEDURES } from './connect/own-procedures.js';
-import { toWireError, type WireError } from './error-map.js';
-import type { Audit } from './audit-record.js';
-import type { Exchange } from './exchange.js';
-import type { Door } from './method.js';
+import { type Caller, peerText } from './caller/caller.ts';
+import type { Shares } from './caller/shares.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import { withContext } from '../lib/errors/with-context.ts';
+import { REQUEST_ID, withTrace } from '../lib/log/trace.ts';
+import type { AccessTable } from './access.ts';
+import { Call } from './call.ts';
+import { REFLECTION_PROCEDURES } from './connect/own-procedures.ts';
+import { toWireError, type WireError } from './error-map.ts';
+import type { Audit } from './audit-record.ts';
+import type { Exchange } from './exchange.ts';
+import type { Door } from './method.ts';
 
 export interface PipelineOptions {
   readonly access: AccessTable;

@@ -1,9 +1,9 @@
 import { isUtf8 } from 'node:buffer';
 import { type DescField, type DescMessage, fromBinary, type MessageShape, ScalarType } from '@bufbuild/protobuf';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
-import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
-import { checkExactBinary } from './exact-request.js';
-import type { UnreadData } from './unread-data.js';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.ts';
+import { checkExactBinary } from './exact-request.ts';
+import type { UnreadData } from './unread-data.ts';
 
 /**
  * Decodes a binary request of prpc. Nesting is bounded at 100 by the library, the size by the caller. `bytes`

@@ -1,21 +1,21 @@
-import { Shares } from './caller/shares.js';
-import { type Access, type AccessTable, ANONYMOUS } from './access.js';
-import type { BodyLimits } from './body.js';
-import { browserDoor } from './browser-door.js';
-import { connectHandler } from './connect/handler.js';
-import { OWN_PROCEDURES } from './connect/own-procedures.js';
-import type { RequestHandler } from './connection.js';
-import type { Exchange, ProtocolHandler } from './exchange.js';
-import { DEFAULT_HANDLER_LIMITS, type HandlerLimits, type HandlerOptions } from './handler-options.js';
-import { sendNotFound } from './hints/not-found.js';
-import { RouteHints } from './hints/route-hints.js';
-import { Pipeline } from './pipeline.js';
-import { plainHandler } from './rest/handler.js';
-import { prpcHandler } from './prpc/handler.js';
-import { parseTarget } from './request-target.js';
-import { Responder } from './respond.js';
-import { scopeGate } from './scope-gate.js';
-import { UnsentAnswers } from './unsent-answers.js';
+import { Shares } from './caller/shares.ts';
+import { type Access, type AccessTable, ANONYMOUS } from './access.ts';
+import type { BodyLimits } from './body.ts';
+import { browserDoor } from './browser-door.ts';
+import { connectHandler } from './connect/handler.ts';
+import { OWN_PROCEDURES } from './connect/own-procedures.ts';
+import type { RequestHandler } from './connection.ts';
+import type { Exchange, ProtocolHandler } from './exchange.ts';
+import { DEFAULT_HANDLER_LIMITS, type HandlerLimits, type HandlerOptions } from './handler-options.ts';
+import { sendNotFound } from './hints/not-found.ts';
+import { RouteHints } from './hints/route-hints.ts';
+import { Pipeline } from './pipeline.ts';
+import { plainHandler } from './rest/handler.ts';
+import { prpcHandler } from './prpc/handler.ts';
+import { parseTarget } from './request-target.ts';
+import { Responder } from './respond.ts';
+import { scopeGate } from './scope-gate.ts';
+import { UnsentAnswers } from './unsent-answers.ts';
 
 /**
  * Everything one listener serves, as one function (spec/api.md section 4). Each protocol checks the path in turn, the

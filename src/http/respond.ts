@@ -1,13 +1,13 @@
 import type { ServerResponse } from 'node:http';
 import { pipeline, type Readable } from 'node:stream';
-import { latin1 } from '../lib/encoding/bytes.js';
-import { type NodeResponse, nodeResponse } from './connection.js';
-import type { Exchange } from './exchange.js';
-import { Http2Answers } from './http2-answer.js';
-import { Http2Response } from './http2-messages.js';
-import { LARGE_ANSWER } from './large-answers.js';
-import { encodePrpcErrorJson } from './prpc/encode-error.js';
-import { piecesOf, type UnsentAnswers, whenClosed, writeInPieces, writePieces } from './unsent-answers.js';
+import { latin1 } from '../lib/encoding/bytes.ts';
+import { type NodeResponse, nodeResponse } from './connection.ts';
+import type { Exchange } from './exchange.ts';
+import { Http2Answers } from './http2-answer.ts';
+import { Http2Response } from './http2-messages.ts';
+import { LARGE_ANSWER } from './large-answers.ts';
+import { encodePrpcErrorJson } from './prpc/encode-error.ts';
+import { piecesOf, type UnsentAnswers, whenClosed, writeInPieces, writePieces } from './unsent-answers.ts';
 
 /** Security headers of every answer (notes/prpc.md section 10). */
 const SECURITY_HEADERS: Readonly<Record<string, string>> = {

@@ -1,7 +1,7 @@
 import type { DescMessage, DescMethodUnary, DescService, MessageShape } from '@bufbuild/protobuf';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { ServiceError } from '../lib/errors/service-error.js';
-import { type Access, type AccessTable, ANONYMOUS } from './access.js';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import { type Access, type AccessTable, ANONYMOUS } from './access.ts';
 import {
   bindMethod,
   type CallContext,
@@ -9,9 +9,9 @@ import {
   type MethodOptions,
   procedureName,
   type UnaryHandler,
-} from './method.js';
-import type { PlainRoute } from './rest/plain-route.js';
-import type { StreamBinding } from './server-stream.js';
+} from './method.ts';
+import type { PlainRoute } from './rest/plain-route.ts';
+import type { StreamBinding } from './server-stream.ts';
 
 export interface RpcOptions<O extends DescMessage> extends MethodOptions<O> {
   /** Counted in the metrics as an attestation request: it gives away a key or a certificate. */

@@ -1,8 +1,8 @@
-import { ServiceError } from '../lib/errors/service-error.js';
-import { type Exchange, headerValue } from './exchange.js';
-import type { Pipeline } from './pipeline.js';
-import { encodePrpcErrorJson } from './prpc/encode-error.js';
-import type { Responder } from './respond.js';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import { type Exchange, headerValue } from './exchange.ts';
+import type { Pipeline } from './pipeline.ts';
+import { encodePrpcErrorJson } from './prpc/encode-error.ts';
+import type { Responder } from './respond.ts';
 
 /** Which rights a listener asks for. */
 export interface ScopeRules {

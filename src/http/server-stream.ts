@@ -1,5 +1,5 @@
 import type { DescMessage, DescMethodServerStreaming, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import type { Caller } from './caller/caller.js';
+import type { Caller } from './caller/caller.ts';
 
 export interface StreamContext {
   /** As identified when the stream began. */

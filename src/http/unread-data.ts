@@ -1,8 +1,8 @@
 import { type DescField, type DescMessage, type DescMethodUnary, isFieldSet, type Message } from '@bufbuild/protobuf';
-import { hex } from '../lib/encoding/hex.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
-import { checkExactQuery } from './exact-request.js';
-import type { MethodOptions } from './method.js';
+import { hex } from '../lib/encoding/hex.ts';
+import { invalidArgument } from '../lib/errors/service-error.ts';
+import { checkExactQuery } from './exact-request.ts';
+import type { MethodOptions } from './method.ts';
 
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;

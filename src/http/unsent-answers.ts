@@ -1,10 +1,10 @@
 import type { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
-import type { Shares } from './caller/shares.js';
-import { BodyClaim } from './body-claim.js';
-import type { Connection, HttpResponse } from './connection.js';
-import { Http2Response } from './http2-messages.js';
-import { LARGE_ANSWER } from './large-answers.js';
+import type { Shares } from './caller/shares.ts';
+import { BodyClaim } from './body-claim.ts';
+import type { Connection, HttpResponse } from './connection.ts';
+import { Http2Response } from './http2-messages.ts';
+import { LARGE_ANSWER } from './large-answers.ts';
 
 /** Bytes of a large answer that are written at a time. TLS keeps a copy of whatever it is given. */
 const PIECE = 32 * 1024;

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { NativeModuleError } from '../lib/errors/native-module-error.js';
-import { ownFile, packageFolder } from '../lib/files/build-version.js';
+import { NativeModuleError } from '../lib/errors/native-module-error.ts';
+import { ownFile, packageFolder } from '../lib/files/build-version.ts';
 
 export const BUILD_HELP = 'run `npm run build:native` in the package directory (needs Linux and a C++ compiler)';
 

@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { EvidenceSourceError, type EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
-import { NativeModuleError } from '../lib/errors/native-module-error.js';
-import { ownFile } from '../lib/files/build-version.js';
-import { BUILD_HELP, defaultAddonPath } from './addon-path.js';
-import type { NativeBinding } from './binding.js';
+import { EvidenceSourceError, type EvidenceSourceCode } from '../lib/errors/evidence-source-error.ts';
+import { NativeModuleError } from '../lib/errors/native-module-error.ts';
+import { ownFile } from '../lib/files/build-version.ts';
+import { BUILD_HELP, defaultAddonPath } from './addon-path.ts';
+import type { NativeBinding } from './binding.ts';
 
 const CODES: ReadonlySet<string> = new Set<EvidenceSourceCode>([
   'DEVICE_ABSENT',

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
-import type { VsockConnectRequest } from './binding.js';
-import { loadNative } from './loader.js';
-import { connectVsock } from './vsock.js';
+import type { VsockConnectRequest } from './binding.ts';
+import { loadNative } from './loader.ts';
+import { connectVsock } from './vsock.ts';
 
 /** Connects to a vsock address, with the addon of this process. @throws as `connectVsock`; NativeModuleError */
 export async function vsockConnector(request: VsockConnectRequest): Promise<Socket> {

@@ -1,8 +1,8 @@
 import { constants } from 'node:os';
 import { Socket } from 'node:net';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { ListenError } from '../lib/errors/listen-error.js';
-import type { NativeBinding, VsockConnectRequest, VsockListener, VsockListenRequest } from './binding.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { ListenError } from '../lib/errors/listen-error.ts';
+import type { NativeBinding, VsockConnectRequest, VsockListener, VsockListenRequest } from './binding.ts';
 
 /** Milliseconds until accept() is tried again after a failure, e.g. when out of file descriptors. */
 const ACCEPT_AGAIN_MS = 100;

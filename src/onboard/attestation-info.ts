@@ -1,18 +1,18 @@
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.ts';
 import {
   type BootInfo,
   shownBootInfo,
   tcbStatusForPolicy,
   withLegacyDeviceId,
-} from '../attestation/evidence/boot-info.js';
-import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
-import { rawLegacyDeviceId } from '../attestation/evidence/legacy-device-id.js';
-import { rawDeviceId } from '../attestation/evidence/measurements.js';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { withContext } from '../lib/errors/with-context.js';
-import type { AppAuthorizer } from '../kms/authorization/app-authorizer.js';
-import { type OwnEvidence, OWN_VIEW, verifyOwnEvidence } from '../kms/self/own-evidence.js';
-import { againstSnpMinimum } from '../kms/authorization/snp-minimum.js';
+} from '../attestation/evidence/boot-info.ts';
+import type { EvidenceOptions } from '../attestation/evidence/evidence-source.ts';
+import { rawLegacyDeviceId } from '../attestation/evidence/legacy-device-id.ts';
+import { rawDeviceId } from '../attestation/evidence/measurements.ts';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.ts';
+import { withContext } from '../lib/errors/with-context.ts';
+import type { AppAuthorizer } from '../kms/authorization/app-authorizer.ts';
+import { type OwnEvidence, OWN_VIEW, verifyOwnEvidence } from '../kms/self/own-evidence.ts';
+import { againstSnpMinimum } from '../kms/authorization/snp-minimum.ts';
 
 /** Measurements of this machine, for an operator to compare with expected values before it may hold root keys. */
 export interface AttestationInfo {

@@ -1,10 +1,10 @@
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import { PolicyError } from '../lib/errors/policy-error.js';
-import { ServiceError } from '../lib/errors/service-error.js';
-import { withContext } from '../lib/errors/with-context.js';
-import type { AdmissionRules } from '../kms/admission/admit.js';
-import { isDenial } from '../kms/authorization/denial.js';
-import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.js';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.ts';
+import { PolicyError } from '../lib/errors/policy-error.ts';
+import { ServiceError } from '../lib/errors/service-error.ts';
+import { withContext } from '../lib/errors/with-context.ts';
+import type { AdmissionRules } from '../kms/admission/admit.ts';
+import { isDenial } from '../kms/authorization/denial.ts';
+import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.ts';
 
 /**
  * Onboard is plain HTTP: an attacker on the path may have shown the operator another machine's values. Once registered,

@@ -1,6 +1,6 @@
-import type { SignOfRoot } from '../kms/policy/sign-of-root.js';
-import { messageChain } from '../lib/errors/base.js';
-import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
+import type { SignOfRoot } from '../kms/policy/sign-of-root.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.ts';
 
 const GET_THE_ROOT = 'Join a KMS that has the root, or restore a backup';
 

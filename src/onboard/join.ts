@@ -1,10 +1,10 @@
-import type { KmsConfig } from '../kms/config/kms-config.js';
-import { messageChain } from '../lib/errors/base.js';
-import type { Onboarding } from './onboarding.js';
-import { SYSTEM_TIMING, type Timing } from '../lib/async/timing.js';
-import { type CredentialFiles, joinCredentials } from '../kms/roots/join-credentials.js';
-import { backoff } from '../lib/async/backoff.js';
-import type { Log } from '../lib/log/log.js';
+import type { KmsConfig } from '../kms/config/kms-config.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import type { Onboarding } from './onboarding.ts';
+import { SYSTEM_TIMING, type Timing } from '../lib/async/timing.ts';
+import { type CredentialFiles, joinCredentials } from '../kms/roots/join-credentials.ts';
+import { backoff } from '../lib/async/backoff.ts';
+import type { Log } from '../lib/log/log.ts';
 
 /** Milliseconds between two rounds through `core.join`. */
 const PAUSE = { first: 2_000, most: 60_000 };

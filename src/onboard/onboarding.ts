@@ -1,38 +1,38 @@
-import { oneAtATime } from '../lib/async/one-at-a-time.js';
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import { encodeAttestation } from '../attestation/wire/decode.js';
-import { randomP256Key } from '../lib/crypto/p256.js';
-import { bootstrapReportData } from '../lib/crypto/report-data.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
-import type { AdmissionRules } from '../kms/admission/admit.js';
-import { assertAdmitsItself } from '../kms/authorization/release-gate.js';
-import { NO_REPORT_DATA } from '../kms/self/own-evidence.js';
-import type { RestoreRecord } from '../kms/backup/restore.js';
-import type { BackedUpKeys } from '../kms/backup/seal.js';
-import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.js';
-import type { BootstrapInfo } from '../kms/keys/bootstrap-info.js';
-import type { KeyStore, StoredKeySet } from '../kms/keys/key-store.js';
-import type { RootKeys } from '../kms/keys/root-keys.js';
-import { authorizeBootstrap } from './authorize-bootstrap.js';
-import { assertNoRootYet } from './first-root.js';
-import type { SignOfRoot } from '../kms/policy/sign-of-root.js';
-import { checkDomain } from '../kms/roots/domain.js';
+import { oneAtATime } from '../lib/async/one-at-a-time.ts';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.ts';
+import { encodeAttestation } from '../attestation/wire/decode.ts';
+import { randomP256Key } from '../lib/crypto/p256.ts';
+import { bootstrapReportData } from '../lib/crypto/report-data.ts';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.ts';
+import type { AdmissionRules } from '../kms/admission/admit.ts';
+import { assertAdmitsItself } from '../kms/authorization/release-gate.ts';
+import { NO_REPORT_DATA } from '../kms/self/own-evidence.ts';
+import type { RestoreRecord } from '../kms/backup/restore.ts';
+import type { BackedUpKeys } from '../kms/backup/seal.ts';
+import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.ts';
+import type { BootstrapInfo } from '../kms/keys/bootstrap-info.ts';
+import type { KeyStore, StoredKeySet } from '../kms/keys/key-store.ts';
+import type { RootKeys } from '../kms/keys/root-keys.ts';
+import { authorizeBootstrap } from './authorize-bootstrap.ts';
+import { assertNoRootYet } from './first-root.ts';
+import type { SignOfRoot } from '../kms/policy/sign-of-root.ts';
+import { checkDomain } from '../kms/roots/domain.ts';
 import {
   certifiedRoot,
   certifiedRootKeys,
   generateNextRoot,
   generateRootKeys,
   storedKeySet,
-} from '../kms/roots/generate-keys.js';
-import type { KeySource } from '../kms/roots/key-source.js';
-import { assertExpected, type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.js';
-import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.js';
-import { nextEpoch } from '../kms/rotation/next-epoch.js';
-import type { SentRecord } from '../kms/epochs/served-record.js';
-import { loadRoots, type RootServices } from '../kms/epochs/served-roots.js';
-import { rootEpochHash } from '../kms/keys/keyring.js';
-import { type Settings, settingsWarnings } from '../kms/replicas/settings-digest.js';
+} from '../kms/roots/generate-keys.ts';
+import type { KeySource } from '../kms/roots/key-source.ts';
+import { assertExpected, type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.ts';
+import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.ts';
+import { nextEpoch } from '../kms/rotation/next-epoch.ts';
+import type { SentRecord } from '../kms/epochs/served-record.ts';
+import { loadRoots, type RootServices } from '../kms/epochs/served-roots.ts';
+import { rootEpochHash } from '../kms/keys/keyring.ts';
+import { type Settings, settingsWarnings } from '../kms/replicas/settings-digest.ts';
 
 export interface OnboardingOptions extends AdmissionRules, Pick<RootServices, 'evidence' | 'random' | 'clock'> {
   /** Empty when onboarding starts. */

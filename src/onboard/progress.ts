@@ -1,10 +1,10 @@
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { Recent } from '../lib/async/recent.js';
-import { messageChain } from '../lib/errors/base.js';
-import { isDenial } from '../kms/authorization/denial.js';
-import { ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.js';
-import { type AttestationInfo, type AttestationInfoDependencies, describeMachine } from './attestation-info.js';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.ts';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.ts';
+import { Recent } from '../lib/async/recent.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { isDenial } from '../kms/authorization/denial.ts';
+import { ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.ts';
+import { type AttestationInfo, type AttestationInfoDependencies, describeMachine } from './attestation-info.ts';
 
 /** The policy's decision about this machine as a KMS. */
 export interface Registration {

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
-import type { DatabaseAddress } from './database/database-url.js';
-import { type NewestRevision, NO_POLICY_YET, type PolicyTable } from './database/policy-table.js';
-import { mayDescendFrom } from '../kms/policy/file/lineage.js';
-import { POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
+import type { DatabaseAddress } from './database/database-url.ts';
+import { type NewestRevision, NO_POLICY_YET, type PolicyTable } from './database/policy-table.ts';
+import { mayDescendFrom } from '../kms/policy/file/lineage.ts';
+import { POLICY_FORMAT } from '../kms/policy/file/policy-format.ts';
 import {
   goesBack,
   lackOf,
@@ -10,16 +10,16 @@ import {
   withLostRevision,
   type Revision,
   revisionOf,
-} from '../kms/authorization/revision.js';
-import type { Concern } from '../kms/policy/webhook/service-concerns.js';
-import { withTimeLimit } from '../lib/async/time-limit.js';
-import { readJson } from '../lib/encoding/json.js';
-import { messageChain } from '../lib/errors/base.js';
-import { FormatError, tryRead } from '../lib/errors/format-error.js';
-import { PolicyError, PolicyWentBack } from '../lib/errors/policy-error.js';
-import type { Log } from '../lib/log/log.js';
-import { KeptTable, REMIND_MS, SLOW_MS } from './kept-table.js';
-import type { PolicyReading, PolicyStore } from './policy-store.js';
+} from '../kms/authorization/revision.ts';
+import type { Concern } from '../kms/policy/webhook/service-concerns.ts';
+import { withTimeLimit } from '../lib/async/time-limit.ts';
+import { readJson } from '../lib/encoding/json.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { FormatError, tryRead } from '../lib/errors/format-error.ts';
+import { PolicyError, PolicyWentBack } from '../lib/errors/policy-error.ts';
+import type { Log } from '../lib/log/log.ts';
+import { KeptTable, REMIND_MS, SLOW_MS } from './kept-table.ts';
+import type { PolicyReading, PolicyStore } from './policy-store.ts';
 
 /** Milliseconds after a failure in which callers get that failure, so that a crowd opens no flood of connections. */
 const REST_MS = 250;

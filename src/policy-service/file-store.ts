@@ -1,10 +1,10 @@
-import { NumberedFile } from '../kms/policy/file/numbered-file.js';
-import { POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
-import { WatchedJsonFile } from '../lib/config/watched-json-file.js';
-import { LOOK_MS } from '../lib/config/write-in-place.js';
-import { CommandError } from '../lib/errors/command-error.js';
-import type { Log } from '../lib/log/log.js';
-import type { PolicyStore } from './policy-store.js';
+import { NumberedFile } from '../kms/policy/file/numbered-file.ts';
+import { POLICY_FORMAT } from '../kms/policy/file/policy-format.ts';
+import { WatchedJsonFile } from '../lib/config/watched-json-file.ts';
+import { LOOK_MS } from '../lib/config/write-in-place.ts';
+import { CommandError } from '../lib/errors/command-error.ts';
+import type { Log } from '../lib/log/log.ts';
+import type { PolicyStore } from './policy-store.ts';
 
 /** @param now milliseconds. @throws CommandError USAGE */
 export function openFileStore(path: string, log: Log, now: () => number): PolicyStore {

@@ -1,9 +1,9 @@
-import type { DatabaseAddress } from './database/database-url.js';
-import { PolicyTable } from './database/policy-table.js';
-import { withTimeLimit } from '../lib/async/time-limit.js';
-import { messageChain } from '../lib/errors/base.js';
-import { CommandError } from '../lib/errors/command-error.js';
-import type { Log } from '../lib/log/log.js';
+import type { DatabaseAddress } from './database/database-url.ts';
+import { PolicyTable } from './database/policy-table.ts';
+import { withTimeLimit } from '../lib/async/time-limit.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { CommandError } from '../lib/errors/command-error.ts';
+import type { Log } from '../lib/log/log.ts';
 
 /** Milliseconds from the start of a question for which it waits for a new connection. The attempt then goes on without it. */
 const PATIENCE_MS = 4_000;

@@ -1,28 +1,28 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { auditTo } from '../http/call-log.js';
-import type { TlsIdentity } from '../http/caller/tls-session.js';
-import { certificateEnds } from '../http/listen/certificate-renewal.js';
-import { listenTcp } from '../http/listen/tcp.js';
-import { listenTls } from '../http/listen/tls.js';
-import { createRequestHandler } from '../http/request-handler.js';
-import { metricsUrl } from '../http/rest/metrics-url.js';
-import { urls } from '../http/rpcs.js';
-import { certificatesIn, defaultCas, endingOf, pathOf } from '../kms/health/tls-chain.js';
-import { type DatabaseAddress, isDatabaseUrl, readDatabaseUrl } from './database/database-url.js';
-import { unusableFor } from '../kms/policy/kms-policy.js';
-import { isLoopback } from '../lib/encoding/loopback.js';
-import { decodeText } from '../lib/encoding/text.js';
-import { messageChain } from '../lib/errors/base.js';
-import { CommandError } from '../lib/errors/command-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
-import { readWholeFileSync } from '../lib/files/read-file.js';
-import { type Log, SILENT } from '../lib/log/log.js';
-import { metricsText } from '../lib/metrics/metric.js';
-import type { Ending } from '../lib/x509/ending.js';
-import { openFileStore } from './file-store.js';
-import type { PolicyStore } from './policy-store.js';
-import { policyRoutes } from './routes.js';
-import { ServiceEndings } from './service-endings.js';
+import { auditTo } from '../http/call-log.ts';
+import type { TlsIdentity } from '../http/caller/tls-session.ts';
+import { certificateEnds } from '../http/listen/certificate-renewal.ts';
+import { listenTcp } from '../http/listen/tcp.ts';
+import { listenTls } from '../http/listen/tls.ts';
+import { createRequestHandler } from '../http/request-handler.ts';
+import { metricsUrl } from '../http/rest/metrics-url.ts';
+import { urls } from '../http/rpcs.ts';
+import { certificatesIn, defaultCas, endingOf, pathOf } from '../kms/health/tls-chain.ts';
+import { type DatabaseAddress, isDatabaseUrl, readDatabaseUrl } from './database/database-url.ts';
+import { unusableFor } from '../kms/policy/kms-policy.ts';
+import { isLoopback } from '../lib/encoding/loopback.ts';
+import { decodeText } from '../lib/encoding/text.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { CommandError } from '../lib/errors/command-error.ts';
+import { readOrThrow } from '../lib/errors/format-error.ts';
+import { readWholeFileSync } from '../lib/files/read-file.ts';
+import { type Log, SILENT } from '../lib/log/log.ts';
+import { metricsText } from '../lib/metrics/metric.ts';
+import type { Ending } from '../lib/x509/ending.ts';
+import { openFileStore } from './file-store.ts';
+import type { PolicyStore } from './policy-store.ts';
+import { policyRoutes } from './routes.ts';
+import { ServiceEndings } from './service-endings.ts';
 
 const LOOK_MS = 5_000;
 const MAX_PEM_BYTES = 1024 * 1024;
@@ -123,7 +123,7 @@ function databaseIn(policy: string): DatabaseAddress | null {
 
 /** A database that is down does not prevent the start. */
 async function openDatabaseStore(address: DatabaseAddress, log: Log, now: () => number): Promise<PolicyStore> {
-  const { DatabaseStore } = await import('./database-store.js');
+  const { DatabaseStore } = await import('./database-store.ts');
   return new DatabaseStore(address, log, now);
 }
 

@@ -1,6 +1,6 @@
-import type { PolicySource } from '../kms/policy/file/file-policy.js';
-import type { Revision } from '../kms/authorization/revision.js';
-import type { Concern } from '../kms/policy/webhook/service-concerns.js';
+import type { PolicySource } from '../kms/policy/file/file-policy.ts';
+import type { Revision } from '../kms/authorization/revision.ts';
+import type { Concern } from '../kms/policy/webhook/service-concerns.ts';
 
 /** The policy at one moment. A whole answer comes from one of these. */
 export interface PolicyReading extends PolicySource {

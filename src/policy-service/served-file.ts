@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { BootInfo } from '../attestation/evidence/boot-info.js';
-import { allowedPlatforms } from '../attestation/platform-rules.js';
-import { MalformedRules } from '../lib/errors/policy-error.js';
-import type { Authorization } from '../kms/authorization/app-authorizer.js';
-import { isDenial } from '../kms/authorization/denial.js';
-import { leakMarksOf } from '../kms/policy/file/file-epochs.js';
-import { FilePolicy, type PolicySource } from '../kms/policy/file/file-policy.js';
-import { APP_DEFAULTS, type AppRules, type GeneralRules, malformedFields } from '../kms/policy/file/policy-format.js';
+import type { BootInfo } from '../attestation/evidence/boot-info.ts';
+import { allowedPlatforms } from '../attestation/platform-rules.ts';
+import { MalformedRules } from '../lib/errors/policy-error.ts';
+import type { Authorization } from '../kms/authorization/app-authorizer.ts';
+import { isDenial } from '../kms/authorization/denial.ts';
+import { leakMarksOf } from '../kms/policy/file/file-epochs.ts';
+import { FilePolicy, type PolicySource } from '../kms/policy/file/file-policy.ts';
+import { APP_DEFAULTS, type AppRules, type GeneralRules, malformedFields } from '../kms/policy/file/policy-format.ts';
 
 export interface Question {
   readonly as: 'app' | 'kms';

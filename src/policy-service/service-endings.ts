@@ -1,10 +1,10 @@
-import { databaseServers } from './database/database-servers.js';
-import { ServerWatch } from '../kms/health/server-watch.js';
-import type { DatabaseAddress } from './database/database-url.js';
-import { type Concern, ENDING_SUBJECTS, isOfService } from '../kms/policy/webhook/service-concerns.js';
-import type { Log } from '../lib/log/log.js';
-import type { Metric } from '../lib/metrics/metric.js';
-import { type Ending, endingMetrics, mostUrgent, stateOf } from '../lib/x509/ending.js';
+import { databaseServers } from './database/database-servers.ts';
+import { ServerWatch } from '../kms/health/server-watch.ts';
+import type { DatabaseAddress } from './database/database-url.ts';
+import { type Concern, ENDING_SUBJECTS, isOfService } from '../kms/policy/webhook/service-concerns.ts';
+import type { Log } from '../lib/log/log.ts';
+import type { Metric } from '../lib/metrics/metric.ts';
+import { type Ending, endingMetrics, mostUrgent, stateOf } from '../lib/x509/ending.ts';
 
 const DAY = 86_400;
 const STATES = {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.js';
+import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.ts';
 
 /**
  * Lines that a process on the development platform prints at its start, so that nobody takes it for a real one.

@@ -1,5 +1,5 @@
-import { appEpochPayload } from '../attestation/evidence/app-epoch.js';
-import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
+import { appEpochPayload } from '../attestation/evidence/app-epoch.ts';
+import type { RuntimeEvent } from '../attestation/evidence/attestation.ts';
 
 /** The application facts that boot provisioning measures. */
 export interface DevelopmentApp {

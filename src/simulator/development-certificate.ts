@@ -1,8 +1,8 @@
-import { buildCertificate, buildCrl } from '../lib/x509/build.js';
-import { keyIdentifier } from '../lib/x509/issue.js';
-import { subjectNameDer } from '../lib/x509/name.js';
-import { SIGNATURE_OID } from '../lib/x509/oids.js';
-import type { CertificateSigner } from '../lib/x509/signer.js';
+import { buildCertificate, buildCrl } from '../lib/x509/build.ts';
+import { keyIdentifier } from '../lib/x509/issue.ts';
+import { subjectNameDer } from '../lib/x509/name.ts';
+import { SIGNATURE_OID } from '../lib/x509/oids.ts';
+import type { CertificateSigner } from '../lib/x509/signer.ts';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -11,8 +11,8 @@ import {
   KEY_USAGE,
   keyUsage,
   subjectKeyIdentifier,
-} from '../lib/x509/standard-extensions.js';
-import type { SeededKey } from './seeded-keys.js';
+} from '../lib/x509/standard-extensions.ts';
+import type { SeededKey } from './seeded-keys.ts';
 
 // Fixed, so that every process with the same seed has the same certificates byte for byte.
 const NOT_BEFORE = Date.UTC(2020, 0, 1) / 1000;

@@ -1,9 +1,9 @@
-import type { CollateralGetter } from '../attestation/collateral.js';
-import { type Attestation, type PlatformEvidence, teeVariantOf } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { decodeAttestation } from '../attestation/wire/decode.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { createFixtureSigner } from './fixture-signer.js';
+import type { CollateralGetter } from '../attestation/collateral.ts';
+import { type Attestation, type PlatformEvidence, teeVariantOf } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { decodeAttestation } from '../attestation/wire/decode.ts';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { createFixtureSigner } from './fixture-signer.ts';
 
 export interface FixtureOptions {
   /** A recorded versioned attestation, V0 or V1. */

@@ -1,21 +1,21 @@
-import type { CollateralGetter } from '../attestation/collateral.js';
-import type { PlatformEvidence } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { parseNsmDocument } from '../attestation/nitro/document.js';
-import { productOf } from '../attestation/sev-snp/product.js';
-import { parseSnpReport } from '../attestation/sev-snp/report.js';
-import { parseQuote } from '../attestation/tdx/quote.js';
-import { sha256 } from '../lib/crypto/sha256.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { createDevelopmentNsm } from './nitro/development-nsm.js';
-import { snpCertificateChain } from './snp/snp-certificates.js';
-import { createDevelopmentSnpPki, DEFAULT_PRODUCT } from './snp/snp-pki.js';
-import { signSnpReport } from './snp/snp-report.js';
-import { createDevelopmentCollateralGetter } from './tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
-import { createDevelopmentQuoter } from './tdx/tdx-quote.js';
-import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
-import { signTpmQuote } from './tpm/tpm-quote.js';
+import type { CollateralGetter } from '../attestation/collateral.ts';
+import type { PlatformEvidence } from '../attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { parseNsmDocument } from '../attestation/nitro/document.ts';
+import { productOf } from '../attestation/sev-snp/product.ts';
+import { parseSnpReport } from '../attestation/sev-snp/report.ts';
+import { parseQuote } from '../attestation/tdx/quote.ts';
+import { sha256 } from '../lib/crypto/sha256.ts';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
+import { createDevelopmentNsm } from './nitro/development-nsm.ts';
+import { snpCertificateChain } from './snp/snp-certificates.ts';
+import { createDevelopmentSnpPki, DEFAULT_PRODUCT } from './snp/snp-pki.ts';
+import { signSnpReport } from './snp/snp-report.ts';
+import { createDevelopmentCollateralGetter } from './tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from './tdx/tdx-pki.ts';
+import { createDevelopmentQuoter } from './tdx/tdx-quote.ts';
+import { createDevelopmentTpmPki } from './tpm/tpm-pki.ts';
+import { signTpmQuote } from './tpm/tpm-quote.ts';
 
 /** Signs evidence that has a recording's measurements with development keys. */
 export interface FixtureSigner<Evidence = PlatformEvidence> {

@@ -1,13 +1,13 @@
-import type { SnpReportVersion } from '../attestation/sev-snp/report.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { gcpUkiDigest } from '../attestation/launch/gcp-kernel.js';
-import { hex } from '../lib/encoding/hex.js';
-import type { DevelopmentApp } from './boot-events.js';
-import { createDevelopmentGcpTdx } from './gcp/gcp-tdx-platform.js';
-import { createDevelopmentNitro, developmentPcrs } from './nitro/nitro-platform.js';
-import { createDevelopmentNitroTpm } from './nitro/nitro-tpm-platform.js';
-import { createDevelopmentSnp } from './snp/snp-platform.js';
-import { createDevelopmentTdx, type DevelopmentTdxOptions } from './tdx/tdx-platform.js';
+import type { SnpReportVersion } from '../attestation/sev-snp/report.ts';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.ts';
+import { gcpUkiDigest } from '../attestation/launch/gcp-kernel.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import type { DevelopmentApp } from './boot-events.ts';
+import { createDevelopmentGcpTdx } from './gcp/gcp-tdx-platform.ts';
+import { createDevelopmentNitro, developmentPcrs } from './nitro/nitro-platform.ts';
+import { createDevelopmentNitroTpm } from './nitro/nitro-tpm-platform.ts';
+import { createDevelopmentSnp } from './snp/snp-platform.ts';
+import { createDevelopmentTdx, type DevelopmentTdxOptions } from './tdx/tdx-platform.ts';
 
 /** Kinds of machine the development platform imitates. */
 export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 'sev-snp';

@@ -1,9 +1,9 @@
-import { commandLineDigest } from '../attestation/launch/command-line.js';
-import { launchFeatures } from '../attestation/launch/snp-launch.js';
-import { sha384 } from '../attestation/launch/sha384.js';
-import { sha256 } from '../lib/crypto/sha256.js';
-import { cborArray, cborBytes, type CborItem, cborMap, cborText, cborUint } from '../lib/encoding/cbor-write.js';
-import { hex } from '../lib/encoding/hex.js';
+import { commandLineDigest } from '../attestation/launch/command-line.ts';
+import { launchFeatures } from '../attestation/launch/snp-launch.ts';
+import { sha384 } from '../attestation/launch/sha384.ts';
+import { sha256 } from '../lib/crypto/sha256.ts';
+import { cborArray, cborBytes, type CborItem, cborMap, cborText, cborUint } from '../lib/encoding/cbor-write.ts';
+import { hex } from '../lib/encoding/hex.ts';
 
 /** Version of `measurement.tdx.cbor`: 3 is that of the release candidates of dstack 0.6, 4 that of its releases. */
 export type TdxDocumentVersion = 3 | 4;

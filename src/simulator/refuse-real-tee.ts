@@ -1,5 +1,5 @@
 import { lstatSync } from 'node:fs';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.ts';
 
 /** Linux files that show a real TEE on this machine (notes/attestation.md section 1). */
 export const TEE_DEVICE_PATHS: readonly string[] = [

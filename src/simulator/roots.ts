@@ -1,13 +1,13 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { SnpProduct } from '../attestation/sev-snp/product.js';
-import type { TrustRoots } from '../attestation/trust-roots.js';
-import { DEVELOPMENT_ROOT_FILES } from '../lib/config/development-root-files.js';
-import { certificatePem } from '../lib/x509/pem.js';
-import { createDevelopmentNitroPki } from './nitro/nitro-pki.js';
-import { developmentSnpRoot } from './snp/snp-pki.js';
-import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
-import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
+import type { SnpProduct } from '../attestation/sev-snp/product.ts';
+import type { TrustRoots } from '../attestation/trust-roots.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../lib/config/development-root-files.ts';
+import { certificatePem } from '../lib/x509/pem.ts';
+import { createDevelopmentNitroPki } from './nitro/nitro-pki.ts';
+import { developmentSnpRoot } from './snp/snp-pki.ts';
+import { createDevelopmentTdxPki } from './tdx/tdx-pki.ts';
+import { createDevelopmentTpmPki } from './tpm/tpm-pki.ts';
 
 /** One root of every kind, and one for each of AMD's product lines. */
 export interface DevelopmentRoots extends TrustRoots {

@@ -9,7 +9,7 @@ import {
 } from 'node:crypto';
 import { p256, p384 } from '@noble/curves/nist.js';
 import { bytesToNumberBE, createHmacDrbg } from '@noble/curves/utils.js';
-import { hex } from '../lib/encoding/hex.js';
+import { hex } from '../lib/encoding/hex.ts';
 
 /** Length of every development seed, in bytes. */
 const SEED_LENGTH = 32;

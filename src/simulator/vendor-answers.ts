@@ -1,12 +1,12 @@
-import { answersOfCollateral } from '../attestation/dcap/answers-of-collateral.js';
-import { type RecordedAnswer, targetOf } from '../attestation/recording.js';
-import { SNP_PRODUCTS } from '../attestation/sev-snp/product.js';
-import { kdsAnswers } from './snp/snp-certificates.js';
-import { createDevelopmentSnpPki, DEVELOPMENT_KDS, developmentSnpCrl } from './snp/snp-pki.js';
-import { createDevelopmentCollateral } from './tdx/tdx-collateral.js';
-import { DEVELOPMENT_MACHINE } from './tdx/tdx-machine.js';
-import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
-import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
+import { answersOfCollateral } from '../attestation/dcap/answers-of-collateral.ts';
+import { type RecordedAnswer, targetOf } from '../attestation/recording.ts';
+import { SNP_PRODUCTS } from '../attestation/sev-snp/product.ts';
+import { kdsAnswers } from './snp/snp-certificates.ts';
+import { createDevelopmentSnpPki, DEVELOPMENT_KDS, developmentSnpCrl } from './snp/snp-pki.ts';
+import { createDevelopmentCollateral } from './tdx/tdx-collateral.ts';
+import { DEVELOPMENT_MACHINE } from './tdx/tdx-machine.ts';
+import { createDevelopmentTdxPki } from './tdx/tdx-pki.ts';
+import { createDevelopmentTpmPki } from './tpm/tpm-pki.ts';
 
 const HOUR = 3_600;
 const DAY = 86_400;

@@ -1,9 +1,9 @@
 import type { Socket } from 'node:net';
-import { ANSWER_MS, type Get } from '../attestation/verdict/judge-url.js';
-import { KeptConnection } from '../http/client/kept-connection.js';
-import { connectUnverified } from '../http/client/unpooled.js';
-import { messageChain } from '../lib/errors/base.js';
-import { VerifyInputError } from '../lib/errors/verify-input-error.js';
+import { ANSWER_MS, type Get } from '../attestation/verdict/judge-url.ts';
+import { KeptConnection } from '../http/client/kept-connection.ts';
+import { connectUnverified } from '../http/client/unpooled.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import { VerifyInputError } from '../lib/errors/verify-input-error.ts';
 
 /**
  * The library's requests for evidence, which also show the server's certificate. They share a connection while the

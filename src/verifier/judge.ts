@@ -1,16 +1,16 @@
-import { ANY_TCB } from '../attestation/appraisal/policy.js';
-import type { ImageRules } from '../attestation/appraisal/known-images.js';
-import type { CertificateFetcher } from '../attestation/certificate-fetcher.js';
-import type { CollateralGetter } from '../attestation/collateral.js';
-import type { Sources } from '../attestation/sources.js';
-import { type Inspection, inspectEvidence, type InspectOptions } from '../attestation/verdict/inspect.js';
-import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
-import type { InputNames } from '../attestation/verdict/input-names.js';
-import type { AnswerOptions, Engine } from '../attestation/verdict/request.js';
-import type { Schedule } from '../lib/async/sender-turns.js';
-import type { VerificationClock } from './collateral/verification-clock.js';
-import { hasFiles } from './images/has-files.js';
-import type { NamedImages } from './images/named-images.js';
+import { ANY_TCB } from '../attestation/appraisal/policy.ts';
+import type { ImageRules } from '../attestation/appraisal/known-images.ts';
+import type { CertificateFetcher } from '../attestation/certificate-fetcher.ts';
+import type { CollateralGetter } from '../attestation/collateral.ts';
+import type { Sources } from '../attestation/sources.ts';
+import { type Inspection, inspectEvidence, type InspectOptions } from '../attestation/verdict/inspect.ts';
+import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.ts';
+import type { InputNames } from '../attestation/verdict/input-names.ts';
+import type { AnswerOptions, Engine } from '../attestation/verdict/request.ts';
+import type { Schedule } from '../lib/async/sender-turns.ts';
+import type { VerificationClock } from './collateral/verification-clock.ts';
+import { hasFiles } from './images/has-files.ts';
+import type { NamedImages } from './images/named-images.ts';
 
 /** The options of a verdict that its caller chooses. All others are the operator's. */
 export type Demands = Pick<AnswerOptions, 'expected' | 'accept' | 'serverCertificate' | 'gpuTolerate'>;

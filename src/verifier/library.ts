@@ -1,10 +1,10 @@
 // `dstack-node/verify` and `@dstack/sdk/verify` in Node. Unlike a browser it can see a server's certificate, and so verify a connection.
-import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.js';
-import { urlVerifier } from '../attestation/library/url-request.js';
-import { notAttestedConnection } from '../attestation/verdict/check.js';
+import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.ts';
+import { urlVerifier } from '../attestation/library/url-request.ts';
+import { notAttestedConnection } from '../attestation/verdict/check.ts';
 
-export * from '../attestation/index.js';
-export { createVerifiedFetch, type VerifiedFetchOptions } from './verified-fetch.js';
+export * from '../attestation/index.ts';
+export { createVerifiedFetch, type VerifiedFetchOptions } from './verified-fetch.ts';
 
 /**
  * Sends a new challenge to an application's `/attestation`, and returns only if its evidence is accepted. The server's
@@ -23,7 +23,7 @@ export async function verifyUrl(
     return verify(null);
   }
   // Importing node:http loads all of Node's fetch, which a program that has its evidence does not need.
-  const { overOneConnection } = await import('./get-evidence.js');
+  const { overOneConnection } = await import('./get-evidence.ts');
   return overOneConnection(verify);
 }
 

@@ -1,15 +1,15 @@
-import { checkImage, type LaunchEvidence } from '../attestation/appraisal/image.js';
-import { isTdxLaunch } from '../attestation/appraisal/known-images.js';
-import type { ImageBasis, NamedImage } from '../attestation/appraisal/named-image.js';
-import type { Inspection } from '../attestation/verdict/inspect.js';
-import type { Refusal } from '../attestation/verdict/verdict.js';
-import { hex } from '../lib/encoding/hex.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
-import { CollateralError } from '../lib/errors/collateral-error.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
-import { VerifyInputError } from '../lib/errors/verify-input-error.js';
-import type { ImageMetadata } from './images/fetch-image.js';
-import { imageRulesFor, inspectFor, type Judge } from './judge.js';
+import { checkImage, type LaunchEvidence } from '../attestation/appraisal/image.ts';
+import { isTdxLaunch } from '../attestation/appraisal/known-images.ts';
+import type { ImageBasis, NamedImage } from '../attestation/appraisal/named-image.ts';
+import type { Inspection } from '../attestation/verdict/inspect.ts';
+import type { Refusal } from '../attestation/verdict/verdict.ts';
+import { hex } from '../lib/encoding/hex.ts';
+import { AppraisalError } from '../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../lib/errors/collateral-error.ts';
+import { VerificationError } from '../lib/errors/verification-error.ts';
+import { VerifyInputError } from '../lib/errors/verify-input-error.ts';
+import type { ImageMetadata } from './images/fetch-image.ts';
+import { imageRulesFor, inspectFor, type Judge } from './judge.ts';
 
 /** A verdict as upstream's `dstack-verifier` reaches it: no expectations, but the image that the evidence names. */
 export interface UpstreamVerdict {

@@ -1,8 +1,8 @@
-import { isUndecided } from '../attestation/verdict/summary.js';
-import type { EvidenceVerdict } from '../attestation/verdict/verdict.js';
-import { messageChain } from '../lib/errors/base.js';
-import type { Log } from '../lib/log/log.js';
-import { Counter } from '../lib/metrics/counter.js';
+import { isUndecided } from '../attestation/verdict/summary.ts';
+import type { EvidenceVerdict } from '../attestation/verdict/verdict.ts';
+import { messageChain } from '../lib/errors/base.ts';
+import type { Log } from '../lib/log/log.ts';
+import { Counter } from '../lib/metrics/counter.ts';
 
 /** A reason may quote the request. */
 const MAX_LOGGED = 512;

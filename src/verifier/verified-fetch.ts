@@ -1,10 +1,10 @@
-import { fetchThrough } from '../../sdk/typescript/src/mutual-tls-fetch.js';
-import { checkRuntime, refusal } from '../../sdk/typescript/src/peer-check.js';
-import type { Expected, Input, UrlOptions } from '../attestation/index.js';
-import { usage } from '../attestation/library/arguments.js';
-import { urlVerifier } from '../attestation/library/url-request.js';
-import { agentOver } from '../http/client/checked-agent.js';
-import type { VerifiedKeys } from './verified-keys.js';
+import { fetchThrough } from '../../sdk/typescript/src/mutual-tls-fetch.ts';
+import { checkRuntime, refusal } from '../../sdk/typescript/src/peer-check.ts';
+import type { Expected, Input, UrlOptions } from '../attestation/index.ts';
+import { usage } from '../attestation/library/arguments.ts';
+import { urlVerifier } from '../attestation/library/url-request.ts';
+import { agentOver } from '../http/client/checked-agent.ts';
+import type { VerifiedKeys } from './verified-keys.ts';
 
 export type VerifiedFetchOptions = Omit<UrlOptions, 'at' | 'fetch'>;
 
@@ -30,7 +30,7 @@ export function createVerifiedFetch(
     throw usage('forwarded cannot be accepted here: requests go only to a key that the machine attests');
 
   // Imported late for the same reason as in `verifyUrl`.
-  const keys = import('./verified-keys.js').then((module) => new module.VerifiedKeys(site, verify));
+  const keys = import('./verified-keys.ts').then((module) => new module.VerifiedKeys(site, verify));
   let pool = newPool(keys);
   return fetchThrough(({ origin }) => {
     if (origin !== site.origin) throw refusal(`this fetch calls only ${site.origin}, and not ${origin}`);

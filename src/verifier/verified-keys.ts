@@ -2,12 +2,12 @@
 import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import type { UrlVerifier } from '../attestation/library/url-request.js';
-import { isReady, KeptConnection } from '../http/client/kept-connection.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
-import { VerifyInputError } from '../lib/errors/verify-input-error.js';
-import { certificatePem } from '../lib/x509/pem.js';
-import { connectTo, evidenceOver } from './get-evidence.js';
+import type { UrlVerifier } from '../attestation/library/url-request.ts';
+import { isReady, KeptConnection } from '../http/client/kept-connection.ts';
+import { AppraisalError } from '../lib/errors/appraisal-error.ts';
+import { VerifyInputError } from '../lib/errors/verify-input-error.ts';
+import { certificatePem } from '../lib/x509/pem.ts';
+import { connectTo, evidenceOver } from './get-evidence.ts';
 
 /** Collateral is valid for weeks, but a vendor may revoke a machine earlier. */
 const LONGEST_VERDICT_MS = 3_600_000;

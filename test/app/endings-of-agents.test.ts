@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { AGENT_ROWS, inAgentsFile, svidOf } from '../support/endings/agents.js';
-import { DAY } from '../support/endings/scene.js';
-import { answersOf, END } from '../support/endings/vendors.js';
+import { AGENT_ROWS, inAgentsFile, svidOf } from '../support/endings/agents.ts';
+import { DAY } from '../support/endings/scene.ts';
+import { answersOf, END } from '../support/endings/vendors.ts';
 
 const SETTLED = { timeout: 20_000, interval: 100 };
 const HEALTHY = { status: 200, healthy: true, unhealthy: [], error: '' };

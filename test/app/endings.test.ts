@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { GREATEST_LEADS } from '../../src/lib/x509/ending.js';
-import { AGENT_ROWS } from '../support/endings/agents.js';
-import { DAY, HOUR, metricsOf } from '../support/endings/scene.js';
-import { SERVER_ROWS } from '../support/endings/servers.js';
-import { VENDOR_ROWS } from '../support/endings/vendors.js';
-import { requirePostgres } from '../support/postgres.js';
+import { GREATEST_LEADS } from '../../src/lib/x509/ending.ts';
+import { AGENT_ROWS } from '../support/endings/agents.ts';
+import { DAY, HOUR, metricsOf } from '../support/endings/scene.ts';
+import { SERVER_ROWS } from '../support/endings/servers.ts';
+import { VENDOR_ROWS } from '../support/endings/vendors.ts';
+import { requirePostgres } from '../support/postgres.ts';
 
 const ROWS = [...VENDOR_ROWS, ...SERVER_ROWS];
 const SETTLED = { timeout: 20_000, interval: 100 };

@@ -1,27 +1,27 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.js';
+import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.ts';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import type { PlatformEvidence } from '../../src/attestation/evidence/attestation.js';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { sha256 } from '../../src/lib/crypto/sha256.js';
-import { bootstrap, caPublicKey } from '../../src/cli/dev/bootstrap.js';
-import type { DstackProcess } from '../../src/cli/dev/child.js';
-import { tlsClient } from '../../src/cli/dev/http.js';
-import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.js';
-import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
-import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
-import { developmentOsImage } from '../../src/simulator/os-image.js';
-import { createAgentDirectory } from '../support/agent-directory.js';
-import { temporaryFolder } from '../support/images/small-image.js';
-import { DSTACK } from '../support/kms-process.js';
-import { call } from '../support/running-agent.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { hex, unhex } from '../support/vectors.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import type { PlatformEvidence } from '../../src/attestation/evidence/attestation.ts';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { sha256 } from '../../src/lib/crypto/sha256.ts';
+import { bootstrap, caPublicKey } from '../../src/cli/dev/bootstrap.ts';
+import type { DstackProcess } from '../../src/cli/dev/child.ts';
+import { tlsClient } from '../../src/cli/dev/http.ts';
+import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.ts';
+import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.ts';
+import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.ts';
+import { developmentOsImage } from '../../src/simulator/os-image.ts';
+import { createAgentDirectory } from '../support/agent-directory.ts';
+import { temporaryFolder } from '../support/images/small-image.ts';
+import { DSTACK } from '../support/kms-process.ts';
+import { call } from '../support/running-agent.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { hex, unhex } from '../support/vectors.ts';
 
 // Current machines get their keys from a KMS that runs on a kms.toml of dstack 0.6 and verifies their images. HAProxy
 // passes TLS on by its server name, as dstack-gateway does. Only the hardware is simulated.

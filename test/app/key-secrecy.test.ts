@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { createLogger } from '../../src/daemon/service-process.js';
-import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.js';
-import { p256KeyFromPem } from '../../src/lib/crypto/p256-pem.js';
-import { K256Key } from '../../src/lib/crypto/sign-message.js';
-import { TlsClient } from '../support/tls-client.js';
-import { call } from '../support/running-agent.js';
-import { TokenServices } from '../support/token-services.js';
+import { createLogger } from '../../src/daemon/service-process.ts';
+import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.ts';
+import { p256KeyFromPem } from '../../src/lib/crypto/p256-pem.ts';
+import { K256Key } from '../../src/lib/crypto/sign-message.ts';
+import { TlsClient } from '../support/tls-client.ts';
+import { call } from '../support/running-agent.ts';
+import { TokenServices } from '../support/token-services.ts';
 
 it.each(['key', 'keys', 'seed', 'secret'])('the log hides a field named %s', (name) => {
   const lines: string[] = [];

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { Validator } from '@seriousme/openapi-schema-validator';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
-import { createKmsApp } from '../../src/app/kms/kms.js';
-import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
-import { cleanups } from '../support/cleanups.js';
+import { createKmsApp } from '../../src/app/kms/kms.ts';
+import { MACHINE_KINDS } from '../../src/cli/dev/platforms.ts';
+import { cleanups } from '../support/cleanups.ts';
 import {
   attestedIdentity,
   clock,
@@ -14,12 +14,12 @@ import {
   IMAGE,
   machineOf,
   testApp,
-} from '../support/development-kms.js';
-import { type DescribedCall, OpenapiDocument, type ReceivedAnswer } from '../support/openapi.js';
-import { portOf } from '../support/recorded-kms.js';
-import { agentDirectory, IMAGE_SETTINGS, startAgent } from '../support/running-agent.js';
-import { attestationOf, machineOn } from '../support/verifier/machines.js';
-import { startTestVerifier } from '../support/verifier/running-verifier.js';
+} from '../support/development-kms.ts';
+import { type DescribedCall, OpenapiDocument, type ReceivedAnswer } from '../support/openapi.ts';
+import { portOf } from '../support/recorded-kms.ts';
+import { agentDirectory, IMAGE_SETTINGS, startAgent } from '../support/running-agent.ts';
+import { attestationOf, machineOn } from '../support/verifier/machines.ts';
+import { startTestVerifier } from '../support/verifier/running-verifier.ts';
 
 const MACHINES = Object.values(MACHINE_KINDS).map(({ machine }) => machine);
 

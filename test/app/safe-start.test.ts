@@ -1,10 +1,10 @@
 // `safe-settings.test.ts` has the rules themselves.
 import { readdirSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { checkConfig } from '../../src/cli/config/check.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import { clock, testApp } from '../support/development-kms.js';
-import { Replica, stopAll } from '../support/kms/replica.js';
+import { checkConfig } from '../../src/cli/config/check.ts';
+import { SILENT } from '../../src/lib/log/log.ts';
+import { clock, testApp } from '../support/development-kms.ts';
+import { Replica, stopAll } from '../support/kms/replica.ts';
 
 it('a KMS names its weak choices in one line, in its log and in the check', async () => {
   const lines: string[] = [];

@@ -1,11 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
-import { directory, pccs, useFixture } from '../support/cli/collateral-fixture.js';
-import { site } from '../support/cli/doctor.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.ts';
+import { directory, pccs, useFixture } from '../support/cli/collateral-fixture.ts';
+import { site } from '../support/cli/doctor.ts';
 import {
   attestedClient,
   configOf,
@@ -14,12 +14,12 @@ import {
   NOW,
   SEED,
   testApp,
-} from '../support/development-kms.js';
-import { portOf } from '../support/recorded-kms.js';
-import { attestationOf } from '../support/verifier/machines.js';
-import { startTestVerifier } from '../support/verifier/running-verifier.js';
-import { createRootedKms } from '../support/kms/first-root.js';
-import { ONE_CHECK_FIELDS } from '../support/verifier/one-check.js';
+} from '../support/development-kms.ts';
+import { portOf } from '../support/recorded-kms.ts';
+import { attestationOf } from '../support/verifier/machines.ts';
+import { startTestVerifier } from '../support/verifier/running-verifier.ts';
+import { createRootedKms } from '../support/kms/first-root.ts';
+import { ONE_CHECK_FIELDS } from '../support/verifier/one-check.ts';
 
 useFixture();
 

@@ -1,12 +1,12 @@
 // Which requests of the services reach a device in the lane of strangers. The queue's order is tested in `attester/`.
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { QuoteService } from '../../src/attester/quote-service.js';
-import { SITE_MARK } from '../../src/lib/crypto/site-statement.js';
-import { startMachine } from '../support/cli/machines.js';
-import { post } from '../support/kms/onboard-client.js';
-import { Replica, stopAll } from '../support/kms/replica.js';
-import { call, onSocket, startAgent } from '../support/running-agent.js';
-import { TlsClient } from '../support/tls-client.js';
+import { QuoteService } from '../../src/attester/quote-service.ts';
+import { SITE_MARK } from '../../src/lib/crypto/site-statement.ts';
+import { startMachine } from '../support/cli/machines.ts';
+import { post } from '../support/kms/onboard-client.ts';
+import { Replica, stopAll } from '../support/kms/replica.ts';
+import { call, onSocket, startAgent } from '../support/running-agent.ts';
+import { TlsClient } from '../support/tls-client.ts';
 
 const CHALLENGE = 'ab'.repeat(32);
 

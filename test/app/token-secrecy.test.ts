@@ -7,9 +7,9 @@ import { text } from 'node:stream/consumers';
 import { decodeJwt } from 'jose';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
-import { call } from '../support/running-agent.js';
-import { rootCaOf, SOON, TokenServices, urlOf } from '../support/token-services.js';
-import { WITH_HEADER, workloadApiOn } from '../support/workload-api-client.js';
+import { call } from '../support/running-agent.ts';
+import { rootCaOf, SOON, TokenServices, urlOf } from '../support/token-services.ts';
+import { WITH_HEADER, workloadApiOn } from '../support/workload-api-client.ts';
 
 it('no token reaches a log, metric, trace or audit file of the KMS or the agent', async () => {
   let traces = '';

@@ -1,11 +1,11 @@
 // Requests in the shapes that upstream's clients of the releases 0.3 to 0.6 send (notes/prpc.md section 14).
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { attestedIdentity, IMAGE, machineOf, testApp } from '../support/development-kms.js';
-import { type Place, send } from '../support/http/exact-target.js';
-import { Replica } from '../support/kms/replica.js';
-import { agentDirectory, startAgent } from '../support/running-agent.js';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { attestedIdentity, IMAGE, machineOf, testApp } from '../support/development-kms.ts';
+import { type Place, send } from '../support/http/exact-target.ts';
+import { Replica } from '../support/kms/replica.ts';
+import { agentDirectory, startAgent } from '../support/running-agent.ts';
 
 /** A target and its JSON, or undefined for a GET. */
 type Row = readonly [string, unknown?];

@@ -1,30 +1,30 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createCollateralSources, type SourcePlaces } from '../../src/app/collateral-sources.js';
-import { gpuAnswers } from '../../src/app/verifier/gpu-answers.js';
-import { collateralKey, type QuoteCollateral } from '../../src/attestation/collateral.js';
-import { collateralJson } from '../../src/attestation/dcap/collateral-format.js';
-import { KeptGpuAnswers } from '../../src/attestation/gpu/kept-answers.js';
-import { recordedGpuQuestion } from '../../src/attestation/gpu/recorded-answers.js';
-import { type RecordedAnswer, recordingJson } from '../../src/attestation/recording.js';
-import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
-import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
-import { HttpClient } from '../../src/http/client/client.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.js';
+import { createCollateralSources, type SourcePlaces } from '../../src/app/collateral-sources.ts';
+import { gpuAnswers } from '../../src/app/verifier/gpu-answers.ts';
+import { collateralKey, type QuoteCollateral } from '../../src/attestation/collateral.ts';
+import { collateralJson } from '../../src/attestation/dcap/collateral-format.ts';
+import { KeptGpuAnswers } from '../../src/attestation/gpu/kept-answers.ts';
+import { recordedGpuQuestion } from '../../src/attestation/gpu/recorded-answers.ts';
+import { type RecordedAnswer, recordingJson } from '../../src/attestation/recording.ts';
+import { vendorRoots } from '../../src/attestation/roots/vendor-roots.ts';
+import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.ts';
+import { HttpClient } from '../../src/http/client/client.ts';
+import { SILENT } from '../../src/lib/log/log.ts';
+import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.ts';
 import {
   createCertificateStore,
   IMPORTED_FILE,
   type StoredResponse,
-} from '../../src/verifier/collateral/certificate-store.js';
-import { saveGpuResponses } from '../../src/verifier/collateral/gpu-store.js';
-import { NewestStatuses } from '../../src/verifier/collateral/newest-statuses.js';
-import { VerificationClock } from '../../src/verifier/collateral/verification-clock.js';
-import { directory, fakes, file, pccs, useFixture } from '../support/cli/collateral-fixture.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { certificate, crl, extension, testKey } from '../support/mini-ca.js';
-import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../support/signed-collateral.js';
+} from '../../src/verifier/collateral/certificate-store.ts';
+import { saveGpuResponses } from '../../src/verifier/collateral/gpu-store.ts';
+import { NewestStatuses } from '../../src/verifier/collateral/newest-statuses.ts';
+import { VerificationClock } from '../../src/verifier/collateral/verification-clock.ts';
+import { directory, fakes, file, pccs, useFixture } from '../support/cli/collateral-fixture.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { certificate, crl, extension, testKey } from '../support/mini-ca.ts';
+import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../support/signed-collateral.ts';
 
 useFixture();
 

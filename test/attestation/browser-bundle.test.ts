@@ -1,14 +1,14 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import * as library from '../../src/attestation/index.js';
-import { testBundledVerifier } from '../support/attestation/bundle-tests.js';
-import { evidenceIndex } from '../support/attestation/evidence-index.js';
-import { NOW, root as quoteRoot } from '../support/attestation/mini-platform.js';
-import { SGX_SAMPLE, TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
-import { root } from '../support/packed-package.js';
+import * as library from '../../src/attestation/index.ts';
+import { testBundledVerifier } from '../support/attestation/bundle-tests.ts';
+import { evidenceIndex } from '../support/attestation/evidence-index.ts';
+import { NOW, root as quoteRoot } from '../support/attestation/mini-platform.ts';
+import { SGX_SAMPLE, TDX_SAMPLE } from '../support/attestation/sample-quotes.ts';
+import { root } from '../support/packed-package.ts';
 import { type Case, runCases } from '../support/attestation/run-cases.mjs';
-import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.js';
+import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.ts';
 
 // The verifier bundled for browsers must give the verdicts of the services, down to the last claim and error text.
 

@@ -4,10 +4,10 @@ import {
   parseAnchor,
   REMEMBERED_CERTIFICATES,
   REMEMBERED_LISTS,
-} from '../../src/attestation/certificate-memory.js';
-import { PKIX_OID } from '../../src/lib/x509/oids.js';
-import { verifyPath } from '../../src/lib/x509/path.js';
-import { certificate, crl, extension, testKey } from '../support/mini-ca.js';
+} from '../../src/attestation/certificate-memory.ts';
+import { PKIX_OID } from '../../src/lib/x509/oids.ts';
+import { verifyPath } from '../../src/lib/x509/path.ts';
+import { certificate, crl, extension, testKey } from '../support/mini-ca.ts';
 
 const root = certificate({ subject: 'root', key: testKey('root'), extensions: [extension.ca()] });
 const ca = certificate({

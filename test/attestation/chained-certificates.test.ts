@@ -1,9 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { isSignedByAny } from '../../src/attestation/chained-certificates.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { parseCrl } from '../../src/lib/x509/crl.js';
-import { certificate, crl } from '../support/mini-ca.js';
+import { isSignedByAny } from '../../src/attestation/chained-certificates.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { parseCrl } from '../../src/lib/x509/crl.ts';
+import { certificate, crl } from '../support/mini-ca.ts';
 
 it.each([
   ['secp384r1', true],

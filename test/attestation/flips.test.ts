@@ -1,8 +1,8 @@
 import { describe } from 'vitest';
-import { testNsmFlips, testQuoteFlips } from '../support/attestation/flip-tests.js';
-import { document, MADE_AT_MS, root as nitroRoot } from '../support/attestation/mini-nitro.js';
-import { NOW, root } from '../support/attestation/mini-platform.js';
-import { SGX_SAMPLE, TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
+import { testNsmFlips, testQuoteFlips } from '../support/attestation/flip-tests.ts';
+import { document, MADE_AT_MS, root as nitroRoot } from '../support/attestation/mini-nitro.ts';
+import { NOW, root } from '../support/attestation/mini-platform.ts';
+import { SGX_SAMPLE, TDX_SAMPLE } from '../support/attestation/sample-quotes.ts';
 
 describe.each([
   ['generated TDX quote', TDX_SAMPLE, 70],

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { isListed } from '../../src/attestation/host-list.js';
+import { isListed } from '../../src/attestation/host-list.ts';
 
 describe('hosts that URLs in certificates may name', () => {
   it.each<[string, boolean]>([

@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
-import { KEY_PROVIDERS } from '../../src/attestation/key-providers.js';
-import { configDigestV2 } from '../../src/attestation/launch/config-id.js';
-import { parseMrConfig } from '../../src/attestation/sev-snp/mr-config.js';
-import { formatAppKeys, type KeyProvider, parseAppKeys } from '../../src/client/app-keys.js';
-import { fixtureKeys } from '../support/agent-fixture.js';
-import { newRoot } from '../support/cli/project.js';
-import { CHALLENGE, machineOn } from '../support/verifier/machines.js';
-import { rowOf, verdictOn } from '../support/verifier/verdicts.js';
+import { KEY_PROVIDERS } from '../../src/attestation/key-providers.ts';
+import { configDigestV2 } from '../../src/attestation/launch/config-id.ts';
+import { parseMrConfig } from '../../src/attestation/sev-snp/mr-config.ts';
+import { formatAppKeys, type KeyProvider, parseAppKeys } from '../../src/client/app-keys.ts';
+import { fixtureKeys } from '../support/agent-fixture.ts';
+import { newRoot } from '../support/cli/project.ts';
+import { CHALLENGE, machineOn } from '../support/verifier/machines.ts';
+import { rowOf, verdictOn } from '../support/verifier/verdicts.ts';
 
 const ROOT = newRoot();
 

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import type * as Library from '../../src/attestation/index.js';
-import { NOW, root } from '../support/attestation/mini-platform.js';
-import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
-import { loadInOtherRealm } from '../support/sdk/other-realm.js';
-import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
+import type * as Library from '../../src/attestation/index.ts';
+import { NOW, root } from '../support/attestation/mini-platform.ts';
+import { TDX_SAMPLE } from '../support/attestation/sample-quotes.ts';
+import { loadInOtherRealm } from '../support/sdk/other-realm.ts';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.ts';
 
 it('the library takes the bytes, the buffers and the dates of another realm', async () => {
   const { judgeEvidence, parseExpectFile, recordedSources } =

@@ -1,10 +1,10 @@
 import { describe, expect, it, vi } from 'vitest';
-import { type Fetch, judgeEvidence, publicServices } from '../../src/attestation/index.js';
-import { parseRecording, targetOf } from '../../src/attestation/recording.js';
-import { evidenceIndex, evidenceRoots } from '../support/attestation/evidence-index.js';
-import { refusedWith } from '../support/refused-with.js';
-import { vector, vectorText } from '../support/vectors.js';
-import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.js';
+import { type Fetch, judgeEvidence, publicServices } from '../../src/attestation/index.ts';
+import { parseRecording, targetOf } from '../../src/attestation/recording.ts';
+import { evidenceIndex, evidenceRoots } from '../support/attestation/evidence-index.ts';
+import { refusedWith } from '../support/refused-with.ts';
+import { vector, vectorText } from '../support/vectors.ts';
+import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.ts';
 
 const recorded = parseRecording(vectorText('evidence/collateral.json'));
 const roots = [evidenceRoots.tdx, evidenceRoots.gcpTpm];

@@ -9,16 +9,16 @@ import {
   VerificationError,
   VerifyInputError,
   verifySignatureChain,
-} from '../../src/attestation/index.js';
-import { createKeyDeriver } from '../../src/guest-agent/derive-key.js';
-import { createDomainKeyDeriver } from '../../src/guest-agent/domain-key.js';
-import { createAppSigner } from '../../src/guest-agent/sign.js';
-import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.js';
-import { ed25519Key } from '../../src/lib/crypto/ed25519.js';
-import { K256Key } from '../../src/lib/crypto/sign-message.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { chainVector } from '../support/app/guest-api-vectors.js';
-import { keys as roots } from '../support/kms/root-keys.js';
+} from '../../src/attestation/index.ts';
+import { createKeyDeriver } from '../../src/guest-agent/derive-key.ts';
+import { createDomainKeyDeriver } from '../../src/guest-agent/domain-key.ts';
+import { createAppSigner } from '../../src/guest-agent/sign.ts';
+import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.ts';
+import { ed25519Key } from '../../src/lib/crypto/ed25519.ts';
+import { K256Key } from '../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { chainVector } from '../support/app/guest-api-vectors.ts';
+import { keys as roots } from '../support/kms/root-keys.ts';
 
 const APP_ID = Buffer.alloc(20, 0x11);
 const OTHER_ROOT = new K256Key(Buffer.alloc(32, 0x44));

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { MAX_PUBLISHED_BYTES } from '../../src/attestation/certificate-fetcher.js';
-import { MAX_RECORDING_LENGTH, recordingJson } from '../../src/attestation/recording.js';
-import { recordedSources } from '../../src/attestation/sources.js';
-import { refusedWith } from '../support/refused-with.js';
+import { MAX_PUBLISHED_BYTES } from '../../src/attestation/certificate-fetcher.ts';
+import { MAX_RECORDING_LENGTH, recordingJson } from '../../src/attestation/recording.ts';
+import { recordedSources } from '../../src/attestation/sources.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 it.each([
   [404, 1, 'COLLATERAL_UNAVAILABLE', 'has status 404'],

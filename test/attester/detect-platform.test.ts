@@ -1,8 +1,8 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { detectPlatform, type PlatformPaths } from '../../src/attester/detect-platform.js';
-import { scratch } from '../support/native/addon.js';
+import { detectPlatform, type PlatformPaths } from '../../src/attester/detect-platform.ts';
+import { scratch } from '../support/native/addon.ts';
 
 type Files = Readonly<Record<string, string>>;
 

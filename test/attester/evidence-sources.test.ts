@@ -1,26 +1,26 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import type { Attestation } from '../../src/attestation/evidence/attestation.js';
-import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.js';
-import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
-import { verifyAttestation } from '../../src/attestation/evidence/verify.js';
-import { detectPlatform, PLATFORM_PATHS } from '../../src/attester/detect-platform.js';
-import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-device.js';
-import { TDX_TIMES, createTdxEvidenceSource } from '../../src/attester/tdx-device.js';
-import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { loadNative } from '../../src/native/loader.js';
-import { bootEvents } from '../../src/simulator/boot-events.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
-import { ccelTable } from '../support/attestation/firmware-logs.js';
-import { scratch } from '../support/native/addon.js';
-import { app, imageHash, seed } from '../support/native/fuse/machine.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
+import type { Attestation } from '../../src/attestation/evidence/attestation.ts';
+import { bootInfo } from '../../src/attestation/evidence/boot-info.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.ts';
+import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.ts';
+import { verifyAttestation } from '../../src/attestation/evidence/verify.ts';
+import { detectPlatform, PLATFORM_PATHS } from '../../src/attester/detect-platform.ts';
+import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-device.ts';
+import { TDX_TIMES, createTdxEvidenceSource } from '../../src/attester/tdx-device.ts';
+import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { bootEvents } from '../../src/simulator/boot-events.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.ts';
+import { ccelTable } from '../support/attestation/firmware-logs.ts';
+import { scratch } from '../support/native/addon.ts';
+import { app, imageHash, seed } from '../support/native/fuse/machine.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
 
 // Complete evidence sources, composed as in production, on devices behind the kernel. The production verifier checks
 // their evidence; only the trust anchors are those of development.

@@ -1,9 +1,9 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { extendRtmr, type RtmrOptions } from '../../src/attester/tdx-device.js';
-import type { DeviceExtendRequest, SysfsExtendRequest } from '../../src/native/binding.js';
-import { scratch } from '../support/native/addon.js';
+import { extendRtmr, type RtmrOptions } from '../../src/attester/tdx-device.ts';
+import type { DeviceExtendRequest, SysfsExtendRequest } from '../../src/native/binding.ts';
+import { scratch } from '../support/native/addon.ts';
 
 const digest = new Uint8Array(48).fill(7);
 

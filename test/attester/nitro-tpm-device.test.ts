@@ -2,33 +2,33 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { encode } from 'cborg';
 import { expect, test } from 'vitest';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { type EvidenceVerdict, judgeEvidence } from '../../src/attestation/index.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { explainedEvidence } from '../../src/attester/explained-evidence.js';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { type EvidenceVerdict, judgeEvidence } from '../../src/attestation/index.ts';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { explainedEvidence } from '../../src/attester/explained-evidence.ts';
 import {
   createNitroTpmEvidenceSource,
   nitroTpmDefaults,
   type NitroTpmDeviceOptions,
-} from '../../src/attester/nitro-tpm-device.js';
-import { type TpmClient, withTpm } from '../../src/attester/tpm/client.js';
-import { passwordSession, tpmU16 } from '../../src/attester/tpm/marshal.js';
-import { nvName, writeNvWith } from '../../src/attester/tpm/nv.js';
-import { extendPcr } from '../../src/attester/tpm/pcr.js';
-import { authorize, withSaltedSession } from '../../src/attester/tpm/salted-session.js';
-import { withTemporaryIndex } from '../../src/attester/tpm/temporary-index.js';
-import { uint32 } from '../../src/lib/encoding/bytes.js';
-import { loadNative } from '../../src/native/loader.js';
-import { bootEvents } from '../../src/simulator/boot-events.js';
-import { createDevelopmentNitroPki } from '../../src/simulator/nitro/nitro-pki.js';
-import { bootedNitroTpmPcrs, developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
-import { document, payload, seal } from '../support/attestation/mini-nitro.js';
-import { scratch } from '../support/native/addon.js';
-import { imageHash, seed } from '../support/native/fuse/machine.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { CC } from '../support/native/fuse/nitro-tpm.js';
-import { app } from '../support/simulator/development.js';
-import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
+} from '../../src/attester/nitro-tpm-device.ts';
+import { type TpmClient, withTpm } from '../../src/attester/tpm/client.ts';
+import { passwordSession, tpmU16 } from '../../src/attester/tpm/marshal.ts';
+import { nvName, writeNvWith } from '../../src/attester/tpm/nv.ts';
+import { extendPcr } from '../../src/attester/tpm/pcr.ts';
+import { authorize, withSaltedSession } from '../../src/attester/tpm/salted-session.ts';
+import { withTemporaryIndex } from '../../src/attester/tpm/temporary-index.ts';
+import { uint32 } from '../../src/lib/encoding/bytes.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { bootEvents } from '../../src/simulator/boot-events.ts';
+import { createDevelopmentNitroPki } from '../../src/simulator/nitro/nitro-pki.ts';
+import { bootedNitroTpmPcrs, developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.ts';
+import { document, payload, seal } from '../support/attestation/mini-nitro.ts';
+import { scratch } from '../support/native/addon.ts';
+import { imageHash, seed } from '../support/native/fuse/machine.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { CC } from '../support/native/fuse/nitro-tpm.ts';
+import { app } from '../support/simulator/development.ts';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.ts';
 
 // The addon talks to a FUSE device file, behind which are a proxy for AWS's vendor command and swtpm.
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { decodeAttestationAnswer } from '../../src/attester/nsm-answer.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
+import { decodeAttestationAnswer } from '../../src/attester/nsm-answer.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
 
 const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
 

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-device.js';
-import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.js';
-import type { NsmDeviceRequest } from '../../src/native/binding.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
-import { cborBytes, cborMap, cborText } from '../../src/lib/encoding/cbor-write.js';
-import { loadNative } from '../../src/native/loader.js';
+import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-device.ts';
+import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.ts';
+import type { NsmDeviceRequest } from '../../src/native/binding.ts';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.ts';
+import { cborBytes, cborMap, cborText } from '../../src/lib/encoding/cbor-write.ts';
+import { loadNative } from '../../src/native/loader.ts';
 
 const reportData = Uint8Array.from({ length: 64 }, (_, i) => i);
 const appId = new Uint8Array(20).fill(0xab);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { encodeNsmRequest } from '../../src/attester/nsm-message.js';
+import { encodeNsmRequest } from '../../src/attester/nsm-message.ts';
 
 const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
 

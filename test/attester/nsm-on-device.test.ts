@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import type { NsmRequest } from '../../src/attestation/evidence/evidence-source.js';
-import { createNsmEvidenceSource, NSM_DEFAULTS } from '../../src/attester/nsm-device.js';
-import { parseNsmDocument } from '../../src/attestation/nitro/document.js';
-import { loadNative } from '../../src/native/loader.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
+import type { NsmRequest } from '../../src/attestation/evidence/evidence-source.ts';
+import { createNsmEvidenceSource, NSM_DEFAULTS } from '../../src/attester/nsm-device.ts';
+import { parseNsmDocument } from '../../src/attestation/nitro/document.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
 
 // Sends requests through the kernel to an imitated module, which reads them with another CBOR decoder.
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { decodeQuoteResponse, encodeQuoteRequest, parseQgsPort } from '../../src/attester/qgs-message.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
+import { decodeQuoteResponse, encodeQuoteRequest, parseQgsPort } from '../../src/attester/qgs-message.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
 
 interface Response {
   readonly type?: number;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import type { Attestation } from '../../src/attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { QuoteMetrics } from '../../src/attester/quote-metrics.js';
-import { QuoteService } from '../../src/attester/quote-service.js';
-import { queuedEvidence } from '../../src/attester/queued-evidence.js';
+import type { Attestation } from '../../src/attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { QuoteMetrics } from '../../src/attester/quote-metrics.ts';
+import { QuoteService } from '../../src/attester/quote-service.ts';
+import { queuedEvidence } from '../../src/attester/queued-evidence.ts';
 
 /** A source whose evidence names the events measured before it was begun. The test decides when an operation ends. */
 function controlled(): { source: EvidenceSource; begun: number[]; finish: () => void; asked: unknown[] } {

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { Strangers } from '../../src/attestation/evidence/evidence-source.js';
-import { QuoteMetrics } from '../../src/attester/quote-metrics.js';
-import { metricsText } from '../../src/lib/metrics/metric.js';
-import { QuoteService, type QuoteServiceOptions } from '../../src/attester/quote-service.js';
+import type { Strangers } from '../../src/attestation/evidence/evidence-source.ts';
+import { QuoteMetrics } from '../../src/attester/quote-metrics.ts';
+import { metricsText } from '../../src/lib/metrics/metric.ts';
+import { QuoteService, type QuoteServiceOptions } from '../../src/attester/quote-service.ts';
 
 const DEVICE_MS = 1_000;
 /** By the first word of a peer's name. */

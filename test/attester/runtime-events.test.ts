@@ -6,15 +6,15 @@ import {
   createRuntimeEventLog,
   type RuntimeEventLog,
   type RuntimeEventPaths,
-} from '../../src/attester/runtime-events.js';
-import type { RuntimeEvent } from '../../src/attestation/evidence/attestation.js';
-import { replayRuntimeEvents } from '../../src/attestation/event-log/replay.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { loadNative } from '../../src/native/loader.js';
-import { scratch } from '../support/native/addon.js';
-import { holdLock } from '../support/native/hold-lock.js';
-import { requireProgram } from '../support/require-program.js';
-import { refusedWith } from '../support/refused-with.js';
+} from '../../src/attester/runtime-events.ts';
+import type { RuntimeEvent } from '../../src/attestation/evidence/attestation.ts';
+import { replayRuntimeEvents } from '../../src/attestation/event-log/replay.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { scratch } from '../support/native/addon.ts';
+import { holdLock } from '../support/native/hold-lock.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 const native = loadNative();
 

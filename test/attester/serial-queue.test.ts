@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { createSerialQueue } from '../../src/attester/serial-queue.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
+import { createSerialQueue } from '../../src/attester/serial-queue.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
 
 const patient = { deadlineMs: 5000, signal: null, waitsFor: 'result' } as const;
 

@@ -1,16 +1,16 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import type { SnpDeviceOptions } from '../../src/attester/snp-device.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure, scratch } from '../support/native/addon.js';
-import { app } from '../support/native/fuse/machine.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
-import { partsOf, snpSource, verify } from '../support/native/snp-source.js';
+import { bootInfo } from '../../src/attestation/evidence/boot-info.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import type { SnpDeviceOptions } from '../../src/attester/snp-device.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure, scratch } from '../support/native/addon.ts';
+import { app } from '../support/native/fuse/machine.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
+import { partsOf, snpSource, verify } from '../support/native/snp-source.ts';
 
 // Tests the SEV-SNP source on configfs-tsm behind the kernel.
 

@@ -1,14 +1,14 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { quoteResponse } from '../../bench/quoting/quote-response.js';
-import { TDX_PATHS, TDX_TIMES } from '../../src/attester/tdx-device.js';
-import { createTdxQuoter, type TdxQuoteOptions } from '../../src/attester/tdx-quote.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { createDevelopmentQuoter } from '../../src/simulator/tdx/tdx-quote.js';
-import { scratch } from '../support/native/addon.js';
-import { makeEntry } from '../support/native/tsm-entry.js';
-import { pki, reportData, seed, td } from '../support/simulator/development.js';
+import { quoteResponse } from '../../bench/quoting/quote-response.ts';
+import { TDX_PATHS, TDX_TIMES } from '../../src/attester/tdx-device.ts';
+import { createTdxQuoter, type TdxQuoteOptions } from '../../src/attester/tdx-quote.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { createDevelopmentQuoter } from '../../src/simulator/tdx/tdx-quote.ts';
+import { scratch } from '../support/native/addon.ts';
+import { makeEntry } from '../support/native/tsm-entry.ts';
+import { pki, reportData, seed, td } from '../support/simulator/development.ts';
 
 test('a quote with a longer body of an unknown type is passed on, if it has the report data that were asked for', async () => {
   const known = createDevelopmentQuoter(seed, pki, 'v5-type4').quote(td, reportData);

@@ -2,11 +2,11 @@ import { writeFileSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { createTsmEntryResolver } from '../../src/attester/tsm-entry.js';
-import { readSnpTsmReport } from '../../src/attester/snp-tsm.js';
-import { scratch } from '../support/native/addon.js';
-import { makeEntry } from '../support/native/tsm-entry.js';
-import { refusedWith } from '../support/refused-with.js';
+import { createTsmEntryResolver } from '../../src/attester/tsm-entry.ts';
+import { readSnpTsmReport } from '../../src/attester/snp-tsm.ts';
+import { scratch } from '../support/native/addon.ts';
+import { makeEntry } from '../support/native/tsm-entry.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 const entryName = 'com.intel.dcap';
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { bench } from '../support/bench.js';
+import { bench } from '../support/bench.ts';
 
 it('the part audit has the rows of fetching and exporting a log, with their bounds', async () => {
   const { stdout, bounds } = await bench('audit', '--scale', '0.01');

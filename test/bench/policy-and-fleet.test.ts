@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { bench, CHECKOUT } from '../support/bench.js';
+import { bench, CHECKOUT } from '../support/bench.ts';
 
 const growthOf = (...names: readonly string[]): Record<string, number> =>
   Object.fromEntries(names.map((name) => [`${name}, large : small`, 10]));

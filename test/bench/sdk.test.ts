@@ -1,6 +1,6 @@
 import { beforeEach, expect, inject, it, vi } from 'vitest';
-import { bench } from '../support/bench.js';
-import { requireProgram } from '../support/require-program.js';
+import { bench } from '../support/bench.ts';
+import { requireProgram } from '../support/require-program.ts';
 
 const SHORT = ['--scale', '0.01'];
 const rowsOf = (stdout: string): string[] => stdout.match(/^\S.*?(?= +\d+\.\d\d {2})/gm) ?? [];

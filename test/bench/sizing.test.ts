@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { bench } from '../support/bench.js';
+import { bench } from '../support/bench.ts';
 
 it('measures each service at both loads, and counts what a boot costs elsewhere', async () => {
   const figures: { name: string; callers: number }[] = JSON.parse(

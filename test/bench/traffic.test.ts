@@ -6,9 +6,9 @@ import type { Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, type TestContext } from 'vitest';
-import { grpcLoad, jsonLoad, newNamesLoad } from '../../bench/traffic/h2load.js';
-import { bench, CHECKOUT } from '../support/bench.js';
-import { requireProgram } from '../support/require-program.js';
+import { grpcLoad, jsonLoad, newNamesLoad } from '../../bench/traffic/h2load.ts';
+import { bench, CHECKOUT } from '../support/bench.ts';
+import { requireProgram } from '../support/require-program.ts';
 
 /** @returns the path of the socket */
 async function listening(context: TestContext, server: Server): Promise<string> {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { bench } from '../support/bench.js';
+import { bench } from '../support/bench.ts';
 
 it('judges both libraries beside their peer, and the commands beside Node', async () => {
   const { stdout, bounds } = await bench('libraries', 'commands', '--scale', '0.01', '--seed', '7');

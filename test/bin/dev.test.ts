@@ -3,10 +3,10 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeJwt } from 'jose';
 import { expect, test, vi } from 'vitest';
-import { agentClient } from '../support/bin/agent.js';
-import { commandsOf, homeFolder, paste, startDev } from '../support/bin/dev.js';
-import { OTHER_APPS } from '../../src/cli/dev/clients.js';
-import { DSTACK } from '../support/bin/command.js';
+import { agentClient } from '../support/bin/agent.ts';
+import { commandsOf, homeFolder, paste, startDev } from '../support/bin/dev.ts';
+import { OTHER_APPS } from '../../src/cli/dev/clients.ts';
+import { DSTACK } from '../support/bin/command.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
-import { DSTACK } from '../support/bin/command.js';
+import { DSTACK } from '../support/bin/command.ts';
 
 it('a command whose output cannot be written says so in one line, and exits as neither success nor refusal', () => {
   const full = openSync('/dev/full', 'w');

@@ -1,9 +1,9 @@
 import { request } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { bootGuestImage, type GuestImage, obstacle } from '../support/bin/guest-image/guest-image.js';
-import { SEED } from '../support/agent-directory.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { bootGuestImage, type GuestImage, obstacle } from '../support/bin/guest-image/guest-image.ts';
+import { SEED } from '../support/agent-directory.ts';
 
 // The units of the existing image, as they are, start this agent under a real systemd.
 

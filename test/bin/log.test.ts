@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { readProcessLogs } from '../../src/kms/audit/process-logs.js';
-import { agentClient, agentDirectory } from '../support/bin/agent.js';
-import { startKms } from '../support/bin/kms.js';
-import { type LogLine, startService } from '../support/bin/service.js';
-import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
+import { readProcessLogs } from '../../src/kms/audit/process-logs.ts';
+import { agentClient, agentDirectory } from '../support/bin/agent.ts';
+import { startKms } from '../support/bin/kms.ts';
+import { type LogLine, startService } from '../support/bin/service.ts';
+import { attestedClient, machineOf, testApp } from '../support/development-kms.ts';
 
 /** Both ends of a pipe, which only the test reads. */
 function pipe(): { readonly reader: number; readonly writer: number } {

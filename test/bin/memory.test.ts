@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { AGENT_V8_FLAGS } from '../../src/daemon/heap-limits.js';
-import { agentClient, agentDirectory } from '../support/bin/agent.js';
-import { startKms } from '../support/bin/kms.js';
-import { type RunningService, startService } from '../support/bin/service.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { AGENT_V8_FLAGS } from '../../src/daemon/heap-limits.ts';
+import { agentClient, agentDirectory } from '../support/bin/agent.ts';
+import { startKms } from '../support/bin/kms.ts';
+import { type RunningService, startService } from '../support/bin/service.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const WITH_CORES = 'ulimit -c unlimited';
 

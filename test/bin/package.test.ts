@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, extname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { evidenceIndex } from '../support/attestation/evidence-index.js';
-import { installPacked, root } from '../support/packed-package.js';
-import { STRAY_TEXT } from '../support/stray-files.js';
-import { startDev } from '../support/bin/dev.js';
-import { ONE_CHECK } from '../support/verifier/one-check.js';
+import { evidenceIndex } from '../support/attestation/evidence-index.ts';
+import { installPacked, root } from '../support/packed-package.ts';
+import { STRAY_TEXT } from '../support/stray-files.ts';
+import { startDev } from '../support/bin/dev.ts';
+import { ONE_CHECK } from '../support/verifier/one-check.ts';
 
 // The npm package contains what its commands and exports reach: all of it, and nothing else.
 
@@ -57,7 +57,7 @@ test('no compiled file is there that no other one names', () => {
 test('every module that a compiled file imports is there', () => {
   const missing = compiled().flatMap(([path, text]) =>
     [...text.matchAll(/(?:from |import\()['"](\.\.?\/[^'"]+)['"]/g)]
-      .map(([, module = '']) => join(dirname(path), path.endsWith('.d.ts') ? module.replace(/\.js$/, '.d.ts') : module))
+      .map(([, module = '']) => join(dirname(path), path.endsWith('.d.ts') ? module.replace(/\.ts$/, '.d.ts') : module))
       .filter((target) => !existsSync(target)),
   );
   expect(missing).toEqual([]);

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { root } from '../support/packed-package.js';
+import { root } from '../support/packed-package.ts';
 
 const OLD = { node: '25.9.0' };
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { SILENT } from '../../src/lib/log/log.js';
-import { rustLogLevel } from '../../src/daemon/rust-log.js';
-import { findServiceManager } from '../../src/daemon/service-manager.js';
+import { SILENT } from '../../src/lib/log/log.ts';
+import { rustLogLevel } from '../../src/daemon/rust-log.ts';
+import { findServiceManager } from '../../src/daemon/service-manager.ts';
 
 function find(environment: Record<string, string | undefined>) {
   const sent: [string, string][] = [];

@@ -2,9 +2,9 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { agentClient, agentDirectory } from '../support/bin/agent.js';
-import { startKms } from '../support/bin/kms.js';
-import { startService } from '../support/bin/service.js';
+import { agentClient, agentDirectory } from '../support/bin/agent.ts';
+import { startKms } from '../support/bin/kms.ts';
+import { startService } from '../support/bin/service.ts';
 
 function change(file: string, edit: (document: Record<string, Record<string, unknown>>) => void): void {
   const document = JSON.parse(readFileSync(file, 'utf8')) as Record<string, Record<string, unknown>>;

@@ -7,10 +7,10 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { FIXTURE_DIR } from '../support/agent-fixture.js';
-import { call } from '../support/running-agent.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { DSTACK } from '../support/bin/command.js';
+import { FIXTURE_DIR } from '../support/agent-fixture.ts';
+import { call } from '../support/running-agent.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { DSTACK } from '../support/bin/command.ts';
 
 /** GetKey for the path "test" with the keys of the recording (notes/guest-agent.md section 17). */
 const KEY = '133e8ca6e532ead3e38f00347408771da296e9c70e8e3e362f485154e64ef4e8';

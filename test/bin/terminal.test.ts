@@ -4,17 +4,17 @@ import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { shellWord } from '../../src/cli/shell-word.js';
-import { TerminalLog } from '../../src/daemon/terminal-log.js';
-import { agentClient, agentDirectory } from '../support/bin/agent.js';
-import { createWorkspace } from '../support/development-kms.js';
-import { root } from '../support/packed-package.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { CTRL_C, CTRL_Q, CTRL_S, spawnOnTerminal } from '../support/terminal.js';
-import { LogDestination } from '../../src/daemon/log-destination.js';
-import { descriptorOutput } from '../../src/daemon/standard-error.js';
-import { recordLog } from '../../src/daemon/service-process.js';
-import { auditLines } from '../../src/kms/audit/process-logs.js';
+import { shellWord } from '../../src/cli/shell-word.ts';
+import { TerminalLog } from '../../src/daemon/terminal-log.ts';
+import { agentClient, agentDirectory } from '../support/bin/agent.ts';
+import { createWorkspace } from '../support/development-kms.ts';
+import { root } from '../support/packed-package.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { CTRL_C, CTRL_Q, CTRL_S, spawnOnTerminal } from '../support/terminal.ts';
+import { LogDestination } from '../../src/daemon/log-destination.ts';
+import { descriptorOutput } from '../../src/daemon/standard-error.ts';
+import { recordLog } from '../../src/daemon/service-process.ts';
+import { auditLines } from '../../src/kms/audit/process-logs.ts';
 
 const dstack = (...words: string[]): string =>
   [process.execPath, join(root, 'bin/dstack.mjs'), ...words].map(shellWord).join(' ');

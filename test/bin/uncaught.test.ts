@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { agentClient, agentDirectory } from '../support/bin/agent.js';
-import { startService } from '../support/bin/service.js';
+import { agentClient, agentDirectory } from '../support/bin/agent.ts';
+import { startService } from '../support/bin/service.ts';
 
 const SECRET = 'c0ffee'.repeat(8);
 const ENV = { SECRET };

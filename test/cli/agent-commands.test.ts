@@ -2,9 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { dstack } from '../support/bin/run-dstack.js';
-import { onSocket, startAgent } from '../support/running-agent.js';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { dstack } from '../support/bin/run-dstack.ts';
+import { onSocket, startAgent } from '../support/running-agent.ts';
 
 // Starting a process can take long on a busy machine.
 vi.setConfig({ testTimeout: 60_000 });

@@ -7,12 +7,12 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { shellWord } from '../../src/cli/shell-word.js';
-import { newRoot } from '../support/cli/project.js';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
-import { Shell } from '../support/page.js';
-import { spawnOnTerminal } from '../support/terminal.js';
+import { shellWord } from '../../src/cli/shell-word.ts';
+import { newRoot } from '../support/cli/project.ts';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
+import { Shell } from '../support/page.ts';
+import { spawnOnTerminal } from '../support/terminal.ts';
 
 const DSTACK = [process.execPath, join(root, 'bin/dstack.mjs')].map(shellWord).join(' ');
 const RUN = 'dstack run --sealed-env .sealed-env -- printenv API_KEY';

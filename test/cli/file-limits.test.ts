@@ -2,8 +2,8 @@ import { spawnSync } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createAgentDirectory } from '../support/agent-directory.js';
-import { DSTACK } from '../support/bin/command.js';
+import { createAgentDirectory } from '../support/agent-directory.ts';
+import { DSTACK } from '../support/bin/command.ts';
 
 const [KIB, MIB] = [1024, 1024 * 1024];
 

@@ -4,15 +4,15 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { getStatus } from '../../src/cli/agent-client/status.js';
-import { dstack } from '../support/bin/run-dstack.js';
-import { doctor, listening, site } from '../support/cli/doctor.js';
-import { eventually } from '../support/cluster/programs.js';
-import { IdentityFleet } from '../support/identity-fleet.js';
-import { runShown } from '../support/shown-command.js';
-import { TlsClient } from '../support/tls-client.js';
-import { agentDirectory, call, startAgent } from '../support/running-agent.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { getStatus } from '../../src/cli/agent-client/status.ts';
+import { dstack } from '../support/bin/run-dstack.ts';
+import { doctor, listening, site } from '../support/cli/doctor.ts';
+import { eventually } from '../support/cluster/programs.ts';
+import { IdentityFleet } from '../support/identity-fleet.ts';
+import { runShown } from '../support/shown-command.ts';
+import { TlsClient } from '../support/tls-client.ts';
+import { agentDirectory, call, startAgent } from '../support/running-agent.ts';
 
 async function status(endpoint: string) {
   const { text, ...result } = await getStatus(new DstackClient(endpoint), endpoint);

@@ -1,10 +1,10 @@
 // An option or a variable with a value of the wrong type, or with two values, must end the command.
 import { type Command, CommanderError } from 'commander';
 import { expect, it, vi } from 'vitest';
-import { createProgram } from '../../src/cli/program.js';
-import { parseVerifierConfig, readVerifierConfig } from '../../src/verifier/config/verifier-config.js';
-import { startMachine } from '../support/cli/machines.js';
-import { clock } from '../support/running-agent.js';
+import { createProgram } from '../../src/cli/program.ts';
+import { parseVerifierConfig, readVerifierConfig } from '../../src/verifier/config/verifier-config.ts';
+import { startMachine } from '../support/cli/machines.ts';
+import { clock } from '../support/running-agent.ts';
 
 const WRONG = ['', 'false', 'abc', '1e3', '-1'];
 const hexOf = (digit: string, bytes: number): string => digit.repeat(2 * bytes);

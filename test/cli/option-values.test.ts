@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { createProgram } from '../../src/cli/program.js';
-import { refusedWith } from '../support/refused-with.js';
+import { createProgram } from '../../src/cli/program.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 it.each([
   ['dev', '--gpus', ['0', '9'], 'not a number of 1 to 8'],

@@ -2,14 +2,14 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import * as changes from '../../src/cli/policy/changes.js';
-import { revoke } from '../../src/cli/policy/command.js';
-import type { PolicyDocument } from '../../src/cli/policy/document.js';
-import { changedLines, editPolicy, loadPolicyFile } from '../../src/cli/policy/edit.js';
-import { leaked } from '../../src/cli/policy/epochs.js';
-import { registerRoot, revokeKms } from '../../src/cli/policy/kms-and-roots.js';
-import { dstack } from '../support/bin/run-dstack.js';
-import { scratch } from '../support/native/addon.js';
+import * as changes from '../../src/cli/policy/changes.ts';
+import { revoke } from '../../src/cli/policy/command.ts';
+import type { PolicyDocument } from '../../src/cli/policy/document.ts';
+import { changedLines, editPolicy, loadPolicyFile } from '../../src/cli/policy/edit.ts';
+import { leaked } from '../../src/cli/policy/epochs.ts';
+import { registerRoot, revokeKms } from '../../src/cli/policy/kms-and-roots.ts';
+import { dstack } from '../support/bin/run-dstack.ts';
+import { scratch } from '../support/native/addon.ts';
 
 type Case = [string, (policy: PolicyDocument) => void];
 

@@ -3,9 +3,9 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, type TestContext, vi } from 'vitest';
-import { postgresProgram } from '../../bench/postgres-server.js';
-import { postgres } from '../support/postgres.js';
-import { edit, storeOf } from '../support/unkind-database.js';
+import { postgresProgram } from '../../bench/postgres-server.ts';
+import { postgres } from '../support/postgres.ts';
+import { edit, storeOf } from '../support/unkind-database.ts';
 
 vi.setConfig({ testTimeout: 180_000 });
 const ROOT = join(import.meta.dirname, '../..');

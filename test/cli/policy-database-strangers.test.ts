@@ -2,11 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { scratch } from '../support/native/addon.js';
-import { pgbouncer, POOL_MODES } from '../support/pgbouncer.js';
-import { instanceOf, policyCommand, version } from '../support/policy-database.js';
-import { withApp } from '../support/served-policy.js';
-import { edit, openDatabase, RELEASED_TABLE, storeOf } from '../support/unkind-database.js';
+import { scratch } from '../support/native/addon.ts';
+import { pgbouncer, POOL_MODES } from '../support/pgbouncer.ts';
+import { instanceOf, policyCommand, version } from '../support/policy-database.ts';
+import { withApp } from '../support/served-policy.ts';
+import { edit, openDatabase, RELEASED_TABLE, storeOf } from '../support/unkind-database.ts';
 
 vi.setConfig({ testTimeout: 180_000 });
 

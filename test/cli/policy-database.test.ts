@@ -2,12 +2,12 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, type TestContext, vi } from 'vitest';
-import { issueCertificate } from '../support/deploy/policy-certificates.js';
-import { scratch } from '../support/native/addon.js';
-import { instanceOf, policyCommand, version } from '../support/policy-database.js';
-import { postgres } from '../support/postgres.js';
-import { sampleOf } from '../support/sample.js';
-import { withApp } from '../support/served-policy.js';
+import { issueCertificate } from '../support/deploy/policy-certificates.ts';
+import { scratch } from '../support/native/addon.ts';
+import { instanceOf, policyCommand, version } from '../support/policy-database.ts';
+import { postgres } from '../support/postgres.ts';
+import { sampleOf } from '../support/sample.ts';
+import { withApp } from '../support/served-policy.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
 const DEPLOY = join(import.meta.dirname, '../../deploy/policy');

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { assertNoSharedEnclaveImage } from '../../src/cli/policy/enclave-images.js';
-import { POLICY_FORMAT, type PolicyParts } from '../../src/kms/policy/file/policy-format.js';
+import { assertNoSharedEnclaveImage } from '../../src/cli/policy/enclave-images.ts';
+import { POLICY_FORMAT, type PolicyParts } from '../../src/kms/policy/file/policy-format.ts';
 
 const IMAGE = 'cd'.repeat(32);
 const VERSION = { composeHashes: [IMAGE] };

@@ -1,11 +1,11 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { CommandResult } from '../../src/cli/command-result.js';
-import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
-import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
-import { scratch } from '../support/native/addon.js';
-import { tokenHashOf } from '../../src/cli/shared/fleet-folder/records.js';
+import type { CommandResult } from '../../src/cli/command-result.ts';
+import { allow, listPolicy, revoke } from '../../src/cli/policy/command.ts';
+import { leaked, move, stay } from '../../src/cli/policy/epochs.ts';
+import { scratch } from '../support/native/addon.ts';
+import { tokenHashOf } from '../../src/cli/shared/fleet-folder/records.ts';
 
 const [A, B] = ['ab'.repeat(20), 'cd'.repeat(20)];
 const hash = (n: number): string => `c${n}`.repeat(32);

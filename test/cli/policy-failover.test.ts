@@ -1,11 +1,11 @@
 // The oracle is the keys that a KMS releases, while its database is restored or fails over.
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { hasSeen, KEPT, numberedKms, REVOKED, served, SETTLED } from '../support/kms/numbered-policy.js';
-import { instanceOf, policyCommand, version } from '../support/policy-database.js';
-import { postgres } from '../support/postgres.js';
-import { tcpBalancer } from '../support/tcp-balancer.js';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { hasSeen, KEPT, numberedKms, REVOKED, served, SETTLED } from '../support/kms/numbered-policy.ts';
+import { instanceOf, policyCommand, version } from '../support/policy-database.ts';
+import { postgres } from '../support/postgres.ts';
+import { tcpBalancer } from '../support/tcp-balancer.ts';
 
 vi.setConfig({ testTimeout: 180_000 });
 const REVOCATION = `revoke --app-id ${hex(REVOKED.appId)}`;

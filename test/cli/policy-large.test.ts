@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { editedText } from '../../src/cli/policy/edited-text.js';
-import { MAX_JSON_FILE_BYTES } from '../../src/lib/config/json-file.js';
-import { scratch } from '../support/native/addon.js';
-import { policyCommand, version } from '../support/policy-database.js';
+import { editedText } from '../../src/cli/policy/edited-text.ts';
+import { MAX_JSON_FILE_BYTES } from '../../src/lib/config/json-file.ts';
+import { scratch } from '../support/native/addon.ts';
+import { policyCommand, version } from '../support/policy-database.ts';
 
 it.each([
   ['two spaces', 2, '\n'],

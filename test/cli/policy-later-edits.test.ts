@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
-import { allow, revoke } from '../../src/cli/policy/command.js';
-import { changedLines, loadPolicyFile, without } from '../../src/cli/policy/edit.js';
-import { LaterEdits } from '../../src/cli/policy/later-edits.js';
-import { CommandError } from '../../src/lib/errors/command-error.js';
+import { allow, revoke } from '../../src/cli/policy/command.ts';
+import { changedLines, loadPolicyFile, without } from '../../src/cli/policy/edit.ts';
+import { LaterEdits } from '../../src/cli/policy/later-edits.ts';
+import { CommandError } from '../../src/lib/errors/command-error.ts';
 
 const appId = fc.constantFrom('a1'.repeat(20), 'a2'.repeat(20));
 const composeHash = fc.constantFrom('c1'.repeat(32), 'c2'.repeat(32), 'c3'.repeat(32));

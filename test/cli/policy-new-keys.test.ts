@@ -1,13 +1,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { allow } from '../../src/cli/policy/command.js';
-import { appEpoch, leaked, move, moveAll, stay } from '../../src/cli/policy/epochs.js';
-import { activateRoot } from '../../src/cli/policy/kms-and-roots.js';
-import { noteFirstSafeEpoch } from '../../src/cli/shared/fleet-folder/records.js';
-import { sha256 } from '../../src/lib/crypto/sha256.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { scratch } from '../support/native/addon.js';
+import { allow } from '../../src/cli/policy/command.ts';
+import { appEpoch, leaked, move, moveAll, stay } from '../../src/cli/policy/epochs.ts';
+import { activateRoot } from '../../src/cli/policy/kms-and-roots.ts';
+import { noteFirstSafeEpoch } from '../../src/cli/shared/fleet-folder/records.ts';
+import { sha256 } from '../../src/lib/crypto/sha256.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { scratch } from '../support/native/addon.ts';
 
 const APP = 'ab'.repeat(20);
 const pinOf = (epoch: number): string => `a${epoch}`.repeat(91);

@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DSTACK } from '../support/bin/command.js';
-import { policyCommand, version } from '../support/policy-database.js';
+import { DSTACK } from '../support/bin/command.ts';
+import { policyCommand, version } from '../support/policy-database.ts';
 
 const ALLOW = `allow --app-id ${'aa'.repeat(20)} --compose-hash ${version(1)}`;
 

@@ -2,12 +2,12 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, type TestContext } from 'vitest';
-import { PostgresServer } from '../../bench/postgres-server.js';
-import { markLeaked, setAppEpoch } from '../../src/cli/policy/changes.js';
-import { editPolicy } from '../../src/cli/policy/edit.js';
-import { pastOfApp, readPast, versionsBeforeRoot, versionsEverOf } from '../../src/cli/policy/past.js';
-import { policyCommand, version } from '../support/policy-database.js';
-import { requirePostgres } from '../support/postgres.js';
+import { PostgresServer } from '../../bench/postgres-server.ts';
+import { markLeaked, setAppEpoch } from '../../src/cli/policy/changes.ts';
+import { editPolicy } from '../../src/cli/policy/edit.ts';
+import { pastOfApp, readPast, versionsBeforeRoot, versionsEverOf } from '../../src/cli/policy/past.ts';
+import { policyCommand, version } from '../support/policy-database.ts';
+import { requirePostgres } from '../support/postgres.ts';
 
 const APP = 'aa'.repeat(20);
 const ENTRY = ['apps', APP];

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { PLATFORMS } from '../../src/attestation/tee-variant.js';
-import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
-import type { PolicyOptions } from '../../src/cli/policy/options.js';
-import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
-import { allowKms } from '../../src/cli/policy/kms-and-roots.js';
-import { readSettings } from '../../src/cli/shared/project/settings.js';
-import { IMAGE, newRoot, osImage, project } from '../support/cli/project.js';
+import { PLATFORMS } from '../../src/attestation/tee-variant.ts';
+import { allow, listPolicy, revoke } from '../../src/cli/policy/command.ts';
+import type { PolicyOptions } from '../../src/cli/policy/options.ts';
+import { leaked, move, stay } from '../../src/cli/policy/epochs.ts';
+import { allowKms } from '../../src/cli/policy/kms-and-roots.ts';
+import { readSettings } from '../../src/cli/shared/project/settings.ts';
+import { IMAGE, newRoot, osImage, project } from '../support/cli/project.ts';
 
 const appId = 'ab'.repeat(20);
 const HASH = 'cd'.repeat(32);

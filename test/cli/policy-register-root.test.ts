@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { registerRoot } from '../../src/cli/policy/kms-and-roots.js';
-import { documentedFleet } from '../support/documented-fleet.js';
+import { registerRoot } from '../../src/cli/policy/kms-and-roots.ts';
+import { documentedFleet } from '../support/documented-fleet.ts';
 
 it('registers only a root that a KMS of the policy has made', async () => {
   const { folder } = await documentedFleet('kms-a');

@@ -5,14 +5,14 @@ import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, statSyn
 import { join } from 'node:path';
 import { parse as parseToml } from 'smol-toml';
 import { expect, it, type TestContext, vi } from 'vitest';
-import { authority, pem } from '../support/chain/authorities.js';
-import { scratch } from '../support/native/addon.js';
-import { blocksOf } from '../support/page.js';
-import { instanceOf, policyCommand, version } from '../support/policy-database.js';
-import { postgres } from '../support/postgres.js';
-import { requireProgram } from '../support/require-program.js';
-import { sampleOf } from '../support/sample.js';
-import { withApp } from '../support/served-policy.js';
+import { authority, pem } from '../support/chain/authorities.ts';
+import { scratch } from '../support/native/addon.ts';
+import { blocksOf } from '../support/page.ts';
+import { instanceOf, policyCommand, version } from '../support/policy-database.ts';
+import { postgres } from '../support/postgres.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { sampleOf } from '../support/sample.ts';
+import { withApp } from '../support/served-policy.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 const ROOT = join(import.meta.dirname, '../..');

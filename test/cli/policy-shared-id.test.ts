@@ -2,10 +2,10 @@
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { allow, revoke } from '../../src/cli/policy/command.js';
-import { DIGEST, newRoot, project } from '../support/cli/project.js';
-import { policyCommand } from '../support/policy-database.js';
-import { postgres } from '../support/postgres.js';
+import { allow, revoke } from '../../src/cli/policy/command.ts';
+import { DIGEST, newRoot, project } from '../support/cli/project.ts';
+import { policyCommand } from '../support/policy-database.ts';
+import { postgres } from '../support/postgres.ts';
 
 const appId = 'a1'.repeat(20);
 const options = { rootCa: newRoot(), osImage: ['cd'.repeat(32)], force: true, appId };

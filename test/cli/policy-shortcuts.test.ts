@@ -2,15 +2,15 @@
 import { hash } from 'node:crypto';
 import { applyEdits, findNodeAtLocation, type FormattingOptions, modify, parseTree } from 'jsonc-parser';
 import { expect, it, vi } from 'vitest';
-import { PolicyDocument } from '../../src/cli/policy/document.js';
-import { without } from '../../src/cli/policy/edit.js';
-import { type ChangedValue, editedText } from '../../src/cli/policy/edited-text.js';
-import { contentHash } from '../../src/kms/authorization/revision.js';
-import { partsOfExcerpt, POLICY_FORMAT } from '../../src/kms/policy/file/policy-format.js';
-import { linesChanged } from '../../src/lib/config/watched-json-file.js';
-import { isJsonObject } from '../../src/lib/encoding/json-fields.js';
-import { tryRead } from '../../src/lib/errors/format-error.js';
-import { PolicyTexts } from '../support/policy-texts.js';
+import { PolicyDocument } from '../../src/cli/policy/document.ts';
+import { without } from '../../src/cli/policy/edit.ts';
+import { type ChangedValue, editedText } from '../../src/cli/policy/edited-text.ts';
+import { contentHash } from '../../src/kms/authorization/revision.ts';
+import { partsOfExcerpt, POLICY_FORMAT } from '../../src/kms/policy/file/policy-format.ts';
+import { linesChanged } from '../../src/lib/config/watched-json-file.ts';
+import { isJsonObject } from '../../src/lib/encoding/json-fields.ts';
+import { tryRead } from '../../src/lib/errors/format-error.ts';
+import { PolicyTexts } from '../support/policy-texts.ts';
 
 vi.mock('jsonc-parser', async (original) => {
   const library = await original<{ modify: typeof modify }>();

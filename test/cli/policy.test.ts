@@ -1,11 +1,11 @@
 import { chmodSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
-import { policyCommand } from '../../src/cli/policy/definition.js';
-import { servePolicy } from '../../src/cli/policy/serve.js';
-import { scratch } from '../support/native/addon.js';
-import { refusedWith } from '../support/refused-with.js';
+import { allow, listPolicy, revoke } from '../../src/cli/policy/command.ts';
+import { policyCommand } from '../../src/cli/policy/definition.ts';
+import { servePolicy } from '../../src/cli/policy/serve.ts';
+import { scratch } from '../support/native/addon.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 const appId = 'ab'.repeat(20);
 const hash = (n: number): string => `c${n}`.repeat(32);

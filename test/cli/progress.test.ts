@@ -4,13 +4,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { shellWord } from '../../src/cli/shell-word.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { DSTACK } from '../support/kms-process.js';
-import { FIRST_FILE } from '../support/kms/audit-files.js';
-import { newDirectory, openLog, releaseOf } from '../support/kms/audit-log.js';
-import { screenAfter, spawnOnTerminal } from '../support/terminal.js';
+import { shellWord } from '../../src/cli/shell-word.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { DSTACK } from '../support/kms-process.ts';
+import { FIRST_FILE } from '../support/kms/audit-files.ts';
+import { newDirectory, openLog, releaseOf } from '../support/kms/audit-log.ts';
+import { screenAfter, spawnOnTerminal } from '../support/terminal.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

@@ -1,8 +1,8 @@
 import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { replaceUserFile } from '../../src/cli/replace-file.js';
-import { scratch } from '../support/native/addon.js';
+import { replaceUserFile } from '../../src/cli/replace-file.ts';
+import { scratch } from '../support/native/addon.ts';
 
 const NOBODY = 65534;
 

@@ -1,7 +1,7 @@
 import { decodeJwt } from 'jose';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { dstack } from '../support/bin/run-dstack.js';
-import { type FleetMember, IdentityFleet } from '../support/identity-fleet.js';
+import { dstack } from '../support/bin/run-dstack.ts';
+import { type FleetMember, IdentityFleet } from '../support/identity-fleet.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 

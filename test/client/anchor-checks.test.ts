@@ -1,25 +1,25 @@
 // Each check of a KMS's answers and certificates by itself. `client-trust.test.ts` shows when the client makes them.
 import { describe, expect, it, vi } from 'vitest';
-import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
-import { areSignedKeys, checkMeta, checkSealingKey, isSvidOfBundle, KmsAnchors } from '../../src/client/kms-anchors.js';
-import { checkAttestedKms, checkKmsServer, checkKmsUsage, onlyRoot } from '../../src/client/kms-server-trust.js';
-import { readRootPin } from '../../src/client/root-pin.js';
-import { TrustDomain } from '../../src/kms/identity/trust-domain.js';
-import { Keyring } from '../../src/kms/keys/keyring.js';
-import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../src/lib/crypto/sign-message.js';
-import { uint32 } from '../../src/lib/encoding/bytes.js';
-import { JsonFields } from '../../src/lib/encoding/json-fields.js';
-import { CollateralError } from '../../src/lib/errors/collateral-error.js';
-import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.js';
-import { issueRootLinks } from '../../src/lib/x509/root-links.js';
-import { caName, type ListedRoot } from '../../src/lib/x509/root-list.js';
-import { defaultValidity } from '../../src/lib/x509/validity.js';
-import { NOW } from '../support/development-kms.js';
-import { app } from '../support/kms/callers.js';
-import { registryOf } from '../support/kms/held-roots.js';
-import { callerKey, machine, releasing, verifier } from '../support/kms/in-process-releases.js';
+import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.ts';
+import { areSignedKeys, checkMeta, checkSealingKey, isSvidOfBundle, KmsAnchors } from '../../src/client/kms-anchors.ts';
+import { checkAttestedKms, checkKmsServer, checkKmsUsage, onlyRoot } from '../../src/client/kms-server-trust.ts';
+import { readRootPin } from '../../src/client/root-pin.ts';
+import { TrustDomain } from '../../src/kms/identity/trust-domain.ts';
+import { Keyring } from '../../src/kms/keys/keyring.ts';
+import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../src/lib/crypto/sign-message.ts';
+import { uint32 } from '../../src/lib/encoding/bytes.ts';
+import { JsonFields } from '../../src/lib/encoding/json-fields.ts';
+import { CollateralError } from '../../src/lib/errors/collateral-error.ts';
+import { KmsClientError } from '../../src/lib/errors/kms-client-error.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.ts';
+import { issueRootLinks } from '../../src/lib/x509/root-links.ts';
+import { caName, type ListedRoot } from '../../src/lib/x509/root-list.ts';
+import { defaultValidity } from '../../src/lib/x509/validity.ts';
+import { NOW } from '../support/development-kms.ts';
+import { app } from '../support/kms/callers.ts';
+import { registryOf } from '../support/kms/held-roots.ts';
+import { callerKey, machine, releasing, verifier } from '../support/kms/in-process-releases.ts';
 import {
   CURRENT,
   EARLIER,
@@ -29,9 +29,9 @@ import {
   jsonOf,
   kmsCertificate,
   LISTED,
-} from '../support/kms/scripted-kms.js';
-import { refusedWith } from '../support/refused-with.js';
-import { hex, unhex } from '../support/vectors.js';
+} from '../support/kms/scripted-kms.ts';
+import { refusedWith } from '../support/refused-with.ts';
+import { hex, unhex } from '../support/vectors.ts';
 
 const fieldsOf = (json: Json): JsonFields =>
   new JsonFields(json, 'answer', (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));

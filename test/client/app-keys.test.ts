@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { formatAppKeys, parseAppKeys } from '../../src/client/app-keys.js';
+import { formatAppKeys, parseAppKeys } from '../../src/client/app-keys.ts';
 
 const KMS = { url: 'https://kms.example/prpc', pubkey: '3059' };
 const EPOCHS = { root_epoch: 1, app_epoch: 2 };

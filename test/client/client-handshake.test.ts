@@ -1,15 +1,15 @@
 // What the client offers on each connection, and what it checks there anew.
 import { TLSSocket } from 'node:tls';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { areSignedKeys } from '../../src/client/kms-anchors.js';
-import { refuseTemporaryCa } from '../../src/client/kms-server-trust.js';
-import { openPinnedCall } from '../../src/client/pinned-call.js';
-import { raTlsConnect, type RaTlsTarget } from '../../src/client/ra-tls-connect.js';
-import { rootProtocol } from '../../src/lib/x509/root-links.js';
-import { machine } from '../support/kms/in-process-releases.js';
-import { CURRENT, GENUINE, kmsCertificate, startScriptedKms } from '../support/kms/scripted-kms.js';
-import { refusedWith } from '../support/refused-with.js';
-import { hex } from '../support/vectors.js';
+import { areSignedKeys } from '../../src/client/kms-anchors.ts';
+import { refuseTemporaryCa } from '../../src/client/kms-server-trust.ts';
+import { openPinnedCall } from '../../src/client/pinned-call.ts';
+import { raTlsConnect, type RaTlsTarget } from '../../src/client/ra-tls-connect.ts';
+import { rootProtocol } from '../../src/lib/x509/root-links.ts';
+import { machine } from '../support/kms/in-process-releases.ts';
+import { CURRENT, GENUINE, kmsCertificate, startScriptedKms } from '../support/kms/scripted-kms.ts';
+import { refusedWith } from '../support/refused-with.ts';
+import { hex } from '../support/vectors.ts';
 
 const kms = await startScriptedKms();
 afterAll(kms.stop);

@@ -3,19 +3,19 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { AttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { MAX_SENT_BOOT_RECORD } from '../../src/attestation/gpu/boot-record.js';
-import type { KmsClient, KmsClientOptions } from '../../src/client/kms-client.js';
-import { openPinnedCall } from '../../src/client/pinned-call.js';
-import { raTlsConnect, type RaTlsTarget } from '../../src/client/ra-tls-connect.js';
-import { CollateralError } from '../../src/lib/errors/collateral-error.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { signCsr } from '../../src/lib/x509/csr.js';
-import { issueRootLinks } from '../../src/lib/x509/root-links.js';
-import { defaultValidity } from '../../src/lib/x509/validity.js';
-import { NOW } from '../support/development-kms.js';
-import { app } from '../support/kms/callers.js';
-import { callerKey, CSR, machine, releasing, verifier } from '../support/kms/in-process-releases.js';
+import type { AttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.ts';
+import { MAX_SENT_BOOT_RECORD } from '../../src/attestation/gpu/boot-record.ts';
+import type { KmsClient, KmsClientOptions } from '../../src/client/kms-client.ts';
+import { openPinnedCall } from '../../src/client/pinned-call.ts';
+import { raTlsConnect, type RaTlsTarget } from '../../src/client/ra-tls-connect.ts';
+import { CollateralError } from '../../src/lib/errors/collateral-error.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { signCsr } from '../../src/lib/x509/csr.ts';
+import { issueRootLinks } from '../../src/lib/x509/root-links.ts';
+import { defaultValidity } from '../../src/lib/x509/validity.ts';
+import { NOW } from '../support/development-kms.ts';
+import { app } from '../support/kms/callers.ts';
+import { callerKey, CSR, machine, releasing, verifier } from '../support/kms/in-process-releases.ts';
 import {
   CURRENT,
   EARLIER,
@@ -26,9 +26,9 @@ import {
   LISTED,
   type Script,
   startScriptedKms,
-} from '../support/kms/scripted-kms.js';
-import { refusedWith } from '../support/refused-with.js';
-import { hex } from '../support/vectors.js';
+} from '../support/kms/scripted-kms.ts';
+import { refusedWith } from '../support/refused-with.ts';
+import { hex } from '../support/vectors.ts';
 
 const kms = await startScriptedKms();
 afterAll(kms.stop);

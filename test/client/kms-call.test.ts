@@ -2,12 +2,12 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
-import { createKmsCall } from '../../src/client/kms-call.js';
-import { startKms } from '../support/bin/kms.js';
-import { verifier } from '../support/running-agent.js';
-import { startTestKms } from '../support/test-kms.js';
-import { refusedWith } from '../support/refused-with.js';
+import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.ts';
+import { createKmsCall } from '../../src/client/kms-call.ts';
+import { startKms } from '../support/bin/kms.ts';
+import { verifier } from '../support/running-agent.ts';
+import { startTestKms } from '../support/test-kms.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 /** Leads to a KMS, but breaks the first `broken` connections. */
 async function relay(broken: number): Promise<{ readonly url: string; readonly seen: () => number }> {

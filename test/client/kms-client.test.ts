@@ -1,21 +1,21 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
-import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { P256Key } from '../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../src/lib/crypto/report-data.js';
-import { CollateralError } from '../../src/lib/errors/collateral-error.js';
-import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../src/client/kms-client.js';
-import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { signCsr } from '../../src/lib/x509/csr.js';
-import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.js';
-import { issueAppLeaf, issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../src/lib/x509/validity.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
+import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.ts';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { P256Key } from '../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../src/lib/crypto/report-data.ts';
+import { CollateralError } from '../../src/lib/errors/collateral-error.ts';
+import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../src/client/kms-client.ts';
+import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { signCsr } from '../../src/lib/x509/csr.ts';
+import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.ts';
+import { issueAppLeaf, issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../src/lib/x509/validity.ts';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
 import {
   APP_KEY_ANSWER,
   kmsCertificate,
@@ -26,9 +26,9 @@ import {
   TEMP_PEM,
   type TestKms,
   type TestKmsOptions,
-} from '../support/test-kms.js';
-import { verifyCertificate } from '../support/attestation/certificate-evidence.js';
-import { refusedWith } from '../support/refused-with.js';
+} from '../support/test-kms.ts';
+import { verifyCertificate } from '../support/attestation/certificate-evidence.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 const clock = (): number => Math.floor(Date.now() / 1000);
 const tdx = (seed: number, tdAttributes?: Uint8Array): ReturnType<typeof createDevelopmentTdx> =>

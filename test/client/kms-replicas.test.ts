@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
-import { KmsReplicas } from '../../src/client/kms-replicas.js';
+import { KmsClientError } from '../../src/lib/errors/kms-client-error.ts';
+import { KmsReplicas } from '../../src/client/kms-replicas.ts';
 
 const away = new KmsClientError('KMS_UNREACHABLE', 'away');
 const refused = (kmsCode: string | null): KmsClientError => new KmsClientError('KMS_REFUSED', 'no', { kmsCode });

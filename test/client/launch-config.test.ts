@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../src/client/launch-config.js';
-import { temporaryFolder } from '../support/images/small-image.js';
-import { refusedWith } from '../support/refused-with.js';
+import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../src/client/launch-config.ts';
+import { temporaryFolder } from '../support/images/small-image.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 it('does without the usual file, but not without one that was named', async () => {
   const folder = temporaryFolder();

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { inLookupOrder, type KmsLookup, kmsLookup } from '../../src/client/lookup-order.js';
-import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
+import { inLookupOrder, type KmsLookup, kmsLookup } from '../../src/client/lookup-order.ts';
+import { KmsClientError } from '../../src/lib/errors/kms-client-error.ts';
 
 /** Names that begin with "dead" get no answer, and those with "gone" do not exist. */
 function lookups() {

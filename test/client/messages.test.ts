@@ -1,14 +1,14 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, expectTypeOf, it } from 'vitest';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import type { FieldName, GetKeyResponse, KmsMethod, RequestOf, ResponseOf } from '../../src/client/messages.js';
-import { openPinnedKms } from '../../src/client/pinned-kms.js';
-import { readRootPin } from '../../src/client/root-pin.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { messageChain } from '../../src/lib/errors/base.js';
-import { startImpostor, withoutList } from '../support/kms/impostor.js';
-import { Replica, stopAll } from '../support/kms/replica.js';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import type { FieldName, GetKeyResponse, KmsMethod, RequestOf, ResponseOf } from '../../src/client/messages.ts';
+import { openPinnedKms } from '../../src/client/pinned-kms.ts';
+import { readRootPin } from '../../src/client/root-pin.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { messageChain } from '../../src/lib/errors/base.ts';
+import { startImpostor, withoutList } from '../support/kms/impostor.ts';
+import { Replica, stopAll } from '../support/kms/replica.ts';
 
 afterAll(stopAll);
 

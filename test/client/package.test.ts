@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { installPacked, root } from '../support/packed-package.js';
+import { installPacked, root } from '../support/packed-package.ts';
 
 const run = promisify(execFile);
 let folder = '';

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { proofForCertificate, proveWith } from '../../src/client/prove.js';
-import { makeProof } from '../../src/lib/crypto/key-proof.js';
-import { randomP256Key } from '../../src/lib/crypto/p256.js';
-import { certificateReportData } from '../../src/lib/crypto/report-data.js';
+import { proofForCertificate, proveWith } from '../../src/client/prove.ts';
+import { makeProof } from '../../src/lib/crypto/key-proof.ts';
+import { randomP256Key } from '../../src/lib/crypto/p256.ts';
+import { certificateReportData } from '../../src/lib/crypto/report-data.ts';
 
 const [key, NOW, LATEST] = [randomP256Key(randomBytes), 1000, 1000n + 3650n * 86_400n];
 const proofKey = { key: randomBytes(32), rootEpoch: 1, appEpoch: 2 };

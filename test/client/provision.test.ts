@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { createMeasuredLog } from '../../src/guest-agent/measured-log.js';
-import { type Provisioned, provisionFromKms } from '../../src/client/provision.js';
-import { measureProvisioning } from '../../src/guest-agent/provisioning/measure-provisioning.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
-import { ROOT_KEY, ROOT_PEM } from '../support/test-kms.js';
-import { errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';
+import { createMeasuredLog } from '../../src/guest-agent/measured-log.ts';
+import { type Provisioned, provisionFromKms } from '../../src/client/provision.ts';
+import { measureProvisioning } from '../../src/guest-agent/provisioning/measure-provisioning.ts';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.ts';
+import { ROOT_KEY, ROOT_PEM } from '../support/test-kms.ts';
+import { errorCode, fixtureKeys, hex } from '../support/agent-fixture.ts';
 
 const bytes = (length: number): Uint8Array => new Uint8Array(length).fill(7);
 const answer = {

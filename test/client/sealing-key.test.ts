@@ -1,12 +1,12 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { K256Key } from '../../src/lib/crypto/sign-message.js';
-import { JsonFields } from '../../src/lib/encoding/json-fields.js';
-import { verifySealingKey } from '../../src/client/sealing-key.js';
-import { sealEnv } from '../../src/client/seal-env.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { keys } from '../support/kms/root-keys.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { refusedWith } from '../support/refused-with.js';
+import { K256Key } from '../../src/lib/crypto/sign-message.ts';
+import { JsonFields } from '../../src/lib/encoding/json-fields.ts';
+import { verifySealingKey } from '../../src/client/sealing-key.ts';
+import { sealEnv } from '../../src/client/seal-env.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { keys } from '../support/kms/root-keys.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 /** spec/key-release.md section 8. */
 const ANSWER = {

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
-import { startImpostor } from '../support/kms/impostor.js';
-import { Replica, STANDALONE } from '../support/kms/replica.js';
-import { clientOn } from '../support/kms/rotation.js';
+import { attestedClient, machineOf, testApp } from '../support/development-kms.ts';
+import { startImpostor } from '../support/kms/impostor.ts';
+import { Replica, STANDALONE } from '../support/kms/replica.ts';
+import { clientOn } from '../support/kms/rotation.ts';
 
 const APP = testApp('unbound');
 

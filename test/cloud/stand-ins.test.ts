@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { GCP_FIRMWARE_PCR0 } from '../../src/attestation/appraisal/known-images.js';
-import type { Hex } from '../../src/kms/policy/chain/abi.js';
-import { Cloud } from '../support/machine/cloud/cloud.js';
-import type { Terminal } from '../support/machine/terminal.js';
+import { GCP_FIRMWARE_PCR0 } from '../../src/attestation/appraisal/known-images.ts';
+import type { Hex } from '../../src/kms/policy/chain/abi.ts';
+import { Cloud } from '../support/machine/cloud/cloud.ts';
+import type { Terminal } from '../support/machine/terminal.ts';
 
 const KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };
 

@@ -1,16 +1,16 @@
 // A set-up of dstack-node 0.7.0, made with its own guide, command, agent and KMS, and upgraded by the changelog.
 import { stringify as toToml } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { VersionRow } from '../../src/cli/fleet/apps/report.js';
-import { versionName } from '../../src/cli/fleet/apps/version-name.js';
-import { People } from '../support/cloud-guide/people.js';
-import { Cloud } from '../support/machine/cloud/cloud.js';
-import { CHECKOUT } from '../support/machine/laptop.js';
-import { REGISTRY } from '../support/machine/machine.js';
-import type { Terminal } from '../support/machine/terminal.js';
-import { VENDOR_SETTINGS } from '../support/machine/vendors.js';
-import { blocksOf, examplesOf, patternOf } from '../support/page.js';
-import { ReleasedOperator } from '../support/released-cloud-guide/operator.js';
+import type { VersionRow } from '../../src/cli/fleet/apps/report.ts';
+import { versionName } from '../../src/cli/fleet/apps/version-name.ts';
+import { People } from '../support/cloud-guide/people.ts';
+import { Cloud } from '../support/machine/cloud/cloud.ts';
+import { CHECKOUT } from '../support/machine/laptop.ts';
+import { REGISTRY } from '../support/machine/machine.ts';
+import type { Terminal } from '../support/machine/terminal.ts';
+import { VENDOR_SETTINGS } from '../support/machine/vendors.ts';
+import { blocksOf, examplesOf, patternOf } from '../support/page.ts';
+import { ReleasedOperator } from '../support/released-cloud-guide/operator.ts';
 
 const [TAKE_OVER, ENCLAVES, REPLACE] = ['Take the folder over', 'Upgrade the enclaves', 'Replace the machines'];
 /** The guide of dstack-node 0.7 offered this choice. */

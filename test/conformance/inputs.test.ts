@@ -5,14 +5,14 @@ import { homedir } from 'node:os';
 import { basename, join } from 'node:path';
 import { pino } from 'pino';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { tryPolicy } from '../../src/cli/kms/check/policy.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { loadConfigFile } from '../../src/lib/config/load-file.js';
-import { createAgentDirectory } from '../support/agent-directory.js';
-import { DSTACK } from '../support/bin/command.js';
-import { captureJson, capturePath } from '../support/conformance.js';
-import { completedConfig } from '../support/kms/completed-config.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.ts';
+import { tryPolicy } from '../../src/cli/kms/check/policy.ts';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.ts';
+import { loadConfigFile } from '../../src/lib/config/load-file.ts';
+import { createAgentDirectory } from '../support/agent-directory.ts';
+import { DSTACK } from '../support/bin/command.ts';
+import { captureJson, capturePath } from '../support/conformance.ts';
+import { completedConfig } from '../support/kms/completed-config.ts';
 
 interface Case {
   readonly run?: string;

@@ -2,13 +2,13 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { formatEventLog } from '../../src/attestation/event-log/tdx-event-json.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
-import { fixtureEvidence } from '../support/agent-fixture.js';
-import { capturePath, CAPTURES } from '../support/conformance.js';
-import { Originals } from '../support/embedded-copies.js';
-import { root } from '../support/packed-package.js';
+import { formatEventLog } from '../../src/attestation/event-log/tdx-event-json.ts';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.ts';
+import { fixtureEvidence } from '../support/agent-fixture.ts';
+import { capturePath, CAPTURES } from '../support/conformance.ts';
+import { Originals } from '../support/embedded-copies.ts';
+import { root } from '../support/packed-package.ts';
 
 const THIRD_PARTY = [
   '{tdx,sgx,nitro,eventlog,tpm,gpu,guest-agent,sev-snp,schemas,field}/**/*',

@@ -1,12 +1,12 @@
 // Evidence of real boots of upstream dstack 0.6.9 on simulated devices, and of a real Turin machine with 0.6.7.
 import { describe, expect, it } from 'vitest';
-import { readRoot } from '../../src/attestation/roots/given-roots.js';
-import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
-import { measureImage } from '../../src/cli/image/measure.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { verifyOn } from '../support/cli/verify-files.js';
-import { capture, captureJson, capturePath, captureText } from '../support/conformance.js';
-import { startTestVerifier } from '../support/verifier/running-verifier.js';
+import { readRoot } from '../../src/attestation/roots/given-roots.ts';
+import { vendorRoots } from '../../src/attestation/roots/vendor-roots.ts';
+import { measureImage } from '../../src/cli/image/measure.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { verifyOn } from '../support/cli/verify-files.ts';
+import { capture, captureJson, capturePath, captureText } from '../support/conformance.ts';
+import { startTestVerifier } from '../support/verifier/running-verifier.ts';
 
 interface Answer {
   readonly details: { readonly app_epoch: number | null; readonly tee_variant: string };

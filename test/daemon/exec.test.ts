@@ -1,8 +1,8 @@
 import { writeFile } from 'node:fs/promises';
 import { expect, it } from 'vitest';
-import { findProgram } from '../../src/daemon/exec.js';
-import { scratch } from '../support/native/addon.js';
-import { refusedWith } from '../support/refused-with.js';
+import { findProgram } from '../../src/daemon/exec.ts';
+import { scratch } from '../support/native/addon.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 it.each([
   ['script', 'PROGRAM_NOT_EXECUTABLE', 'script is not executable'],

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { agentIdentityTable, kmsIdentityTable } from '../../src/daemon/config/identity-config.js';
+import { agentIdentityTable, kmsIdentityTable } from '../../src/daemon/config/identity-config.ts';
 
 it.each(['https://kms.example.com:8000', 'https://bucket.s3.amazonaws.com/prod', 'https://[::1]:1'])(
   '%s can be an issuer',

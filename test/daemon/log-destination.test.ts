@@ -1,8 +1,8 @@
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { LogDestination } from '../../src/daemon/log-destination.js';
-import { descriptorOutput } from '../../src/daemon/standard-error.js';
+import { LogDestination } from '../../src/daemon/log-destination.ts';
+import { descriptorOutput } from '../../src/daemon/standard-error.ts';
 
 it('a record that cannot be written is not reported as recorded', async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'performance'] });

@@ -1,17 +1,17 @@
 // Everything that a KMS or an agent waits for, under every fault: docs/design/testing.md, "The table of dependencies".
 import { afterAll, beforeAll, describe, it, type TestContext } from 'vitest';
-import { FAULTS } from '../support/dependencies/fault.js';
-import { Names } from '../support/dependencies/name-servers.js';
-import { callers } from '../support/dependencies/origin.js';
-import { Site } from '../support/dependencies/site.js';
-import { stopAll } from '../support/kms/replica.js';
-import { sampleOf } from '../support/sample.js';
-import { ADDRESS_CASES } from '../support/dependencies/cases/address-cases.js';
-import type { Case } from '../support/dependencies/cases/case.js';
-import { DISK_ROWS } from '../support/dependencies/cases/disk-rows.js';
-import { LOG_ROWS } from '../support/dependencies/cases/log-rows.js';
-import { NAME_CASES } from '../support/dependencies/cases/name-cases.js';
-import { NETWORK_ROWS } from '../support/dependencies/cases/network-rows.js';
+import { FAULTS } from '../support/dependencies/fault.ts';
+import { Names } from '../support/dependencies/name-servers.ts';
+import { callers } from '../support/dependencies/origin.ts';
+import { Site } from '../support/dependencies/site.ts';
+import { stopAll } from '../support/kms/replica.ts';
+import { sampleOf } from '../support/sample.ts';
+import { ADDRESS_CASES } from '../support/dependencies/cases/address-cases.ts';
+import type { Case } from '../support/dependencies/cases/case.ts';
+import { DISK_ROWS } from '../support/dependencies/cases/disk-rows.ts';
+import { LOG_ROWS } from '../support/dependencies/cases/log-rows.ts';
+import { NAME_CASES } from '../support/dependencies/cases/name-cases.ts';
+import { NETWORK_ROWS } from '../support/dependencies/cases/network-rows.ts';
 
 const cases = Object.entries({ ...NAME_CASES, ...ADDRESS_CASES });
 const rows = Object.entries({ ...NETWORK_ROWS, ...DISK_ROWS, ...LOG_ROWS });

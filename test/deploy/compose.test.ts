@@ -4,16 +4,16 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { parse as parseToml } from 'smol-toml';
 import { beforeEach, expect, test } from 'vitest';
-import { readFleetFile, type ReplicaEntry } from '../../src/cli/shared/fleet-file/fleet-file.js';
-import { describeMachine } from '../../src/cli/fleet/machines/machines.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { readDatabaseUrl } from '../../src/policy-service/database/database-url.js';
-import { COMPOSE, requireCompose } from '../support/deploy/compose-program.js';
-import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
-import { filled, ROOT_KEY } from '../support/deploy/filled-template.js';
-import { PROVIDER, writeFleet } from '../support/fleet/production-file.js';
-import { scratch } from '../support/native/addon.js';
-import { blocksOf } from '../support/page.js';
+import { readFleetFile, type ReplicaEntry } from '../../src/cli/shared/fleet-file/fleet-file.ts';
+import { describeMachine } from '../../src/cli/fleet/machines/machines.ts';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.ts';
+import { readDatabaseUrl } from '../../src/policy-service/database/database-url.ts';
+import { COMPOSE, requireCompose } from '../support/deploy/compose-program.ts';
+import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.ts';
+import { filled, ROOT_KEY } from '../support/deploy/filled-template.ts';
+import { PROVIDER, writeFleet } from '../support/fleet/production-file.ts';
+import { scratch } from '../support/native/addon.ts';
+import { blocksOf } from '../support/page.ts';
 
 // The Compose file of the KMS, given to Docker Compose itself. Only the engine is simulated.
 

@@ -17,8 +17,8 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Agent, request } from 'undici';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { createAgentDirectory } from '../support/agent-directory.js';
-import { call } from '../support/running-agent.js';
+import { createAgentDirectory } from '../support/agent-directory.ts';
+import { call } from '../support/running-agent.ts';
 
 // The folder for OS images (`npm run image`).
 

@@ -3,7 +3,7 @@ import { copyFileSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
-import { scratch } from '../support/native/addon.js';
+import { scratch } from '../support/native/addon.ts';
 
 // What Docker, Kubernetes and the dynamic linker demand of our files and commands, beyond their schemas.
 

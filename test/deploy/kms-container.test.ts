@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeEach, describe, expect, inject, test, type TestContext } from 'vitest';
-import { requireProgram } from '../support/require-program.js';
-import { attestedClient, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
-import { Replica } from '../support/kms/replica.js';
-import { sampleOf } from '../support/sample.js';
+import { requireProgram } from '../support/require-program.ts';
+import { attestedClient, createWorkspace, machineOf, testApp } from '../support/development-kms.ts';
+import { Replica } from '../support/kms/replica.ts';
+import { sampleOf } from '../support/sample.ts';
 
 // The container image of the KMS (`npm run container`), built and started without a container engine.
 

@@ -3,9 +3,9 @@ import { fileURLToPath } from 'node:url';
 import { parse as parseToml } from 'smol-toml';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { kmsWeakChoices } from '../../src/kms/config/weak-choices.js';
-import { filled } from '../support/deploy/filled-template.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.ts';
+import { kmsWeakChoices } from '../../src/kms/config/weak-choices.ts';
+import { filled } from '../support/deploy/filled-template.ts';
 
 // What deploy/kms/ has for container engines and clusters.
 

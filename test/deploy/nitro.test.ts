@@ -5,12 +5,12 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { parse as parseToml } from 'smol-toml';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { SEED } from '../support/agent-directory.js';
-import { scratch } from '../support/native/addon.js';
-import { call } from '../support/running-agent.js';
-import { ROOT_KEY, startTestKms, type TestKmsOptions } from '../support/test-kms.js';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { SEED } from '../support/agent-directory.ts';
+import { scratch } from '../support/native/addon.ts';
+import { call } from '../support/running-agent.ts';
+import { ROOT_KEY, startTestKms, type TestKmsOptions } from '../support/test-kms.ts';
 
 // What deploy/nitro/ puts into the image of an enclave.
 

@@ -6,12 +6,12 @@ import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { parse } from 'smol-toml';
 import { expect, test } from 'vitest';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { valueAt } from '../../src/lib/config/merge.js';
-import { attestedIdentity, machineOf } from '../support/development-kms.js';
-import { Replica } from '../support/kms/replica.js';
-import { buildLibrary } from '../support/native/with-shim.js';
-import { LISTED, observedWorkspace } from '../support/observed-kms.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { valueAt } from '../../src/lib/config/merge.ts';
+import { attestedIdentity, machineOf } from '../support/development-kms.ts';
+import { Replica } from '../support/kms/replica.ts';
+import { buildLibrary } from '../support/native/with-shim.ts';
+import { LISTED, observedWorkspace } from '../support/observed-kms.ts';
 
 // The address in the pods' kms.toml is measured, so it must work in whichever cluster the image meets.
 

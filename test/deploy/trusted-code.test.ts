@@ -3,8 +3,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { withReadingList } from '../../scripts/reading-list.js';
-import { requireProgram } from '../support/require-program.js';
+import { withReadingList } from '../../scripts/reading-list.ts';
+import { requireProgram } from '../support/require-program.ts';
 
 interface Count {
   readonly name: string;

@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { homeFolder, spawnDev } from '../support/bin/dev.js';
-import { blocksOf, examplesOf, patternOf } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { homeFolder, spawnDev } from '../support/bin/dev.ts';
+import { blocksOf, examplesOf, patternOf } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const PAGE = 'docs/guides/adding-a-replica.md';
 

@@ -1,9 +1,9 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { homeFolder, spawnDev } from '../support/bin/dev.js';
-import { blocksOf, follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { homeFolder, spawnDev } from '../support/bin/dev.ts';
+import { blocksOf, follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const PAGE = 'docs/guides/after-a-leak.md';
 

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
-import { agentService } from '../../src/cli/shared/compose/agent-service.js';
-import { newRoot, osImage, project } from '../support/cli/project.js';
-import { follow } from '../support/page.js';
+import { agentService } from '../../src/cli/shared/compose/agent-service.ts';
+import { newRoot, osImage, project } from '../support/cli/project.ts';
+import { follow } from '../support/page.ts';
 
 const DIGEST = 'ab'.repeat(32);
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { curl } from '../support/curl.js';
-import { startAgent } from '../support/running-agent.js';
+import { curl } from '../support/curl.ts';
+import { startAgent } from '../support/running-agent.ts';
 
 /** Each row has the path and options for curl, the expected HTTP status, and text that the response must contain. */
 const MISTAKES = [

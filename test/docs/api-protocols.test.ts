@@ -4,15 +4,15 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import { Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { DSTACK } from '../support/kms-process.js';
-import { scratch } from '../support/native/addon.js';
-import { callBy, fetchJson, type Fields, PROTOCOLS, sameInAll, withoutEmpty } from '../support/three-protocols.js';
-import { unhex } from '../support/vectors.js';
+import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.ts';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import { Onboard } from '../../gen/dstack/kms/v1/onboard_pb.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { DSTACK } from '../support/kms-process.ts';
+import { scratch } from '../support/native/addon.ts';
+import { callBy, fetchJson, type Fields, PROTOCOLS, sameInAll, withoutEmpty } from '../support/three-protocols.ts';
+import { unhex } from '../support/vectors.ts';
 
 vi.setConfig({ testTimeout: 240_000 });
 

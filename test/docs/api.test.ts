@@ -1,9 +1,9 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
-import { scratch } from '../support/native/addon.js';
-import { follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { scratch } from '../support/native/addon.ts';
+import { follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const checkout = join(import.meta.dirname, '../..');
 

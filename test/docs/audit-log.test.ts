@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
-import { attestedClient, testApp } from '../support/development-kms.js';
-import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
-import { follow } from '../support/page.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.ts';
+import { attestedClient, testApp } from '../support/development-kms.ts';
+import { documentedFleet, joinFleet } from '../support/documented-fleet.ts';
+import { follow } from '../support/page.ts';
 
 const app = testApp('of the audit log');
 const APP_ID = app.appId.toString('hex');

@@ -3,10 +3,10 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { startService } from '../support/bin/service.js';
-import { scratch } from '../support/native/addon.js';
-import { follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { startService } from '../support/bin/service.ts';
+import { scratch } from '../support/native/addon.ts';
+import { follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const PAGE = 'docs/guides/aws.md';
 

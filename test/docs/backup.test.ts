@@ -1,9 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it, onTestFinished } from 'vitest';
-import { homeFolder, spawnDev } from '../support/bin/dev.js';
-import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
-import { requireProgram } from '../support/require-program.js';
-import { follow } from '../support/page.js';
+import { homeFolder, spawnDev } from '../support/bin/dev.ts';
+import { documentedFleet, joinFleet } from '../support/documented-fleet.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { follow } from '../support/page.ts';
 
 it('holders with keys of age-keygen get a backup that they can open, as the page says', async (context) => {
   requireProgram(context, 'age');

@@ -9,11 +9,11 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { DstackClient, type DstackError, mutualTls } from '../../sdk/typescript/src/index.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { eventually, inRepository } from '../support/cluster/programs.js';
-import { type FleetMember, IdentityFleet } from '../support/identity-fleet.js';
-import { get, HTTPS, listen, serve } from '../support/sdk/tls-protocols.js';
+import { DstackClient, type DstackError, mutualTls } from '../../sdk/typescript/src/index.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { eventually, inRepository } from '../support/cluster/programs.ts';
+import { type FleetMember, IdentityFleet } from '../support/identity-fleet.ts';
+import { get, HTTPS, listen, serve } from '../support/sdk/tls-protocols.ts';
 
 const fleet = new IdentityFleet();
 let invoices: FleetMember, receipts: FleetMember, stranger: FleetMember;

@@ -2,13 +2,13 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it, onTestFinished, vi } from 'vitest';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { writeDevelopmentRoots } from '../../src/simulator/roots.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { machineOf, NOW, SEED, testApp } from '../support/development-kms.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { follow } from '../support/page.js';
-import { simulatedVerdict } from '../support/simulated-verdict.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { writeDevelopmentRoots } from '../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { machineOf, NOW, SEED, testApp } from '../support/development-kms.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { follow } from '../support/page.ts';
+import { simulatedVerdict } from '../support/simulated-verdict.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 

@@ -4,8 +4,8 @@ import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
 import { SUITES } from '../../scripts/suites.ts';
-import { createProgram } from '../../src/cli/program.js';
-import { type Block, blocksOf, examplesOf, isFollowed } from '../support/page.js';
+import { createProgram } from '../../src/cli/program.ts';
+import { type Block, blocksOf, examplesOf, isFollowed } from '../support/page.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const PAGES = globSync(['docs/api.md', 'docs/{guides,reference}/*.md', 'examples/*/README.md'], { cwd: root });

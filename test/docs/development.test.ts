@@ -2,16 +2,16 @@
 import { globSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { postgresPrograms } from '../../bench/postgres-server.js';
-import { updateDatabase } from '../../src/cli/dev/practice-database.js';
-import { readManifest } from '../../src/cli/shared/development/folder.js';
-import type { Workspace } from '../../src/cli/dev/workspace.js';
-import { statusFleet } from '../../src/cli/fleet/commands.js';
-import { loadPolicy } from '../../src/cli/policy/edit.js';
-import { homeFolder } from '../support/bin/dev.js';
-import { follow } from '../support/page.js';
-import { policyCommand, version } from '../support/policy-database.js';
-import { postgres } from '../support/postgres.js';
+import { postgresPrograms } from '../../bench/postgres-server.ts';
+import { updateDatabase } from '../../src/cli/dev/practice-database.ts';
+import { readManifest } from '../../src/cli/shared/development/folder.ts';
+import type { Workspace } from '../../src/cli/dev/workspace.ts';
+import { statusFleet } from '../../src/cli/fleet/commands.ts';
+import { loadPolicy } from '../../src/cli/policy/edit.ts';
+import { homeFolder } from '../support/bin/dev.ts';
+import { follow } from '../support/page.ts';
+import { policyCommand, version } from '../support/policy-database.ts';
+import { postgres } from '../support/postgres.ts';
 
 const SOUND = /No problem was found/;
 

@@ -1,9 +1,9 @@
 import { copyFileSync, globSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { homeFolder, spawnDev } from '../support/bin/dev.js';
-import { follow } from '../support/page.js';
-import { dstack } from '../support/bin/run-dstack.js';
+import { homeFolder, spawnDev } from '../support/bin/dev.ts';
+import { follow } from '../support/page.ts';
+import { dstack } from '../support/bin/run-dstack.ts';
 
 it('whoever practises the page loses one replica and then all, and the application keeps its key', async () => {
   const home = homeFolder();

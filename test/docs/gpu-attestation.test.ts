@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import type { System } from '../../src/cli/dev/bring-up.js';
-import { scratch } from '../support/native/addon.js';
-import { blocksOf, follow } from '../support/page.js';
-import { call } from '../support/running-agent.js';
+import type { System } from '../../src/cli/dev/bring-up.ts';
+import { scratch } from '../support/native/addon.ts';
+import { blocksOf, follow } from '../support/page.ts';
+import { call } from '../support/running-agent.ts';
 
 const PAGE = 'docs/guides/gpu-attestation.md';
 

@@ -1,10 +1,10 @@
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { paste, startDev } from '../support/bin/dev.js';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
-import { blocksOf } from '../support/page.js';
+import { paste, startDev } from '../support/bin/dev.ts';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
+import { blocksOf } from '../support/page.ts';
 
 it('the program for a development system gets a key', async () => {
   const home = await scratch();

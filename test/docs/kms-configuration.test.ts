@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, it } from 'vitest';
-import { scratch } from '../support/native/addon.js';
+import { scratch } from '../support/native/addon.ts';
 
 const DSTACK = fileURLToPath(new URL('../../bin/dstack.mjs', import.meta.url));
 

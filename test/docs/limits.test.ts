@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
-import { scratch } from '../support/native/addon.js';
+import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.ts';
+import { scratch } from '../support/native/addon.ts';
 
 const page = readFileSync(join(import.meta.dirname, '../../docs/reference/limits.md'), 'utf8');
 

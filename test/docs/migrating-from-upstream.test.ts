@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { it, onTestFinished, vi } from 'vitest';
-import { createMachine } from '../support/development-machine.js';
-import { blocksOf, follow } from '../support/page.js';
+import { createMachine } from '../support/development-machine.ts';
+import { blocksOf, follow } from '../support/page.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

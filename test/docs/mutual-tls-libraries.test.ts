@@ -1,13 +1,13 @@
 import { chownSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
-import { postgresProgram, SERVER_USER } from '../../bench/postgres-server.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
-import { follow, type Shell } from '../support/page.js';
-import { postgres } from '../support/postgres.js';
-import { requireProgram } from '../support/require-program.js';
+import { postgresProgram, SERVER_USER } from '../../bench/postgres-server.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
+import { follow, type Shell } from '../support/page.ts';
+import { postgres } from '../support/postgres.ts';
+import { requireProgram } from '../support/require-program.ts';
 
 it('grpc-js, fetch and pg reach the named application and no other', async (context) => {
   requireProgram(context, 'jq');

@@ -2,14 +2,14 @@ import { existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { configOf } from '../support/development-kms.js';
-import { IdentityFleet, TRUST_DOMAIN } from '../support/identity-fleet.js';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
-import { blocksOf, follow } from '../support/page.js';
-import { requireProgram } from '../support/require-program.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { configOf } from '../support/development-kms.ts';
+import { IdentityFleet, TRUST_DOMAIN } from '../support/identity-fleet.ts';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
+import { blocksOf, follow } from '../support/page.ts';
+import { requireProgram } from '../support/require-program.ts';
 
 const PAGE = 'docs/guides/mutual-tls.md';
 

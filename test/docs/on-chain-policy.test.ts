@@ -2,16 +2,16 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
-import type { Hex } from '../../src/kms/policy/chain/abi.js';
-import { startService } from '../support/bin/service.js';
-import { Governance } from '../support/chain/governance.js';
-import { startTestChain } from '../support/chain/test-chain.js';
-import { createMachine } from '../support/development-machine.js';
-import { blocksOf, follow } from '../support/page.js';
-import { requireProgram } from '../support/require-program.js';
-import { simulatedVerdict } from '../support/simulated-verdict.js';
-import { TlsClient } from '../support/tls-client.js';
+import { OWNER } from '../../src/cli/dev/chain/development-chain.ts';
+import type { Hex } from '../../src/kms/policy/chain/abi.ts';
+import { startService } from '../support/bin/service.ts';
+import { Governance } from '../support/chain/governance.ts';
+import { startTestChain } from '../support/chain/test-chain.ts';
+import { createMachine } from '../support/development-machine.ts';
+import { blocksOf, follow } from '../support/page.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { simulatedVerdict } from '../support/simulated-verdict.ts';
+import { TlsClient } from '../support/tls-client.ts';
 
 const PAGE = 'docs/guides/on-chain-policy.md';
 

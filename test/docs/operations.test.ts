@@ -2,10 +2,10 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
-import { createMachine } from '../support/development-machine.js';
-import { scratch } from '../support/native/addon.js';
-import { follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { createMachine } from '../support/development-machine.ts';
+import { scratch } from '../support/native/addon.ts';
+import { follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 it('an administrator reaches the admin port of the page with its token', async () => {
   const folder = await scratch();

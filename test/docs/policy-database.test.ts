@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { postgresProgram } from '../../bench/postgres-server.js';
-import { scratch } from '../support/native/addon.js';
-import { follow } from '../support/page.js';
-import { policyCommand, version } from '../support/policy-database.js';
-import { postgres } from '../support/postgres.js';
-import { edit } from '../support/unkind-database.js';
+import { postgresProgram } from '../../bench/postgres-server.ts';
+import { scratch } from '../support/native/addon.ts';
+import { follow } from '../support/page.ts';
+import { policyCommand, version } from '../support/policy-database.ts';
+import { postgres } from '../support/postgres.ts';
+import { edit } from '../support/unkind-database.ts';
 
 const guide = (name: string): string => readFileSync(new URL(`../../docs/${name}.md`, import.meta.url), 'utf8');
 

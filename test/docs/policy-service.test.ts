@@ -3,11 +3,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
-import { editPolicy } from '../../src/cli/policy/edit.js';
-import { dstack } from '../support/bin/run-dstack.js';
-import { scratch } from '../support/native/addon.js';
-import { blocksOf, examplesOf, follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { editPolicy } from '../../src/cli/policy/edit.ts';
+import { dstack } from '../support/bin/run-dstack.ts';
+import { scratch } from '../support/native/addon.ts';
+import { blocksOf, examplesOf, follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const PAGE = 'docs/guides/policy-service.md';
 

@@ -1,8 +1,8 @@
 import { spawn } from 'node:child_process';
 import { expect, it, onTestFinished } from 'vitest';
-import { withLaunchTicket } from '../../src/kms/admission/launch-ticket.js';
-import { MACHINE } from '../support/chain/machines.js';
-import { blocksOf, examplesOf, isFollowed, Shell } from '../support/page.js';
+import { withLaunchTicket } from '../../src/kms/admission/launch-ticket.ts';
+import { MACHINE } from '../support/chain/machines.ts';
+import { blocksOf, examplesOf, isFollowed, Shell } from '../support/page.ts';
 
 // The page's other commands need a fleet, so run-a-kms.test.ts runs them.
 it('the commands for a launch ticket print the hash that the KMS looks for', async () => {

@@ -12,14 +12,14 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DSTACK } from '../support/bin/command.js';
-import { spawnDev } from '../support/bin/dev.js';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
-import { blocksOf, examplesOf, follow } from '../support/page.js';
-import { CA, servicesOf, SITE_NAME, SiteNetwork, stop } from '../support/public-site.js';
-import { requireProgram } from '../support/require-program.js';
-import { runShown } from '../support/shown-command.js';
+import { DSTACK } from '../support/bin/command.ts';
+import { spawnDev } from '../support/bin/dev.ts';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
+import { blocksOf, examplesOf, follow } from '../support/page.ts';
+import { CA, servicesOf, SITE_NAME, SiteNetwork, stop } from '../support/public-site.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { runShown } from '../support/shown-command.ts';
 
 const PAGE = 'docs/guides/public-site.md';
 const COMPOSE = join(root, 'examples/site/docker-compose.yaml');

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
-import { scratch } from '../support/native/addon.js';
-import { installPacked } from '../support/packed-package.js';
-import { blocksOf, examplesOf, follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { scratch } from '../support/native/addon.ts';
+import { installPacked } from '../support/packed-package.ts';
+import { blocksOf, examplesOf, follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const PAGE = 'examples/python/README.md';
 

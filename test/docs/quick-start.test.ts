@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { scratch } from '../support/native/addon.js';
-import { copyPackedSources, packedFiles, root } from '../support/packed-package.js';
-import { follow } from '../support/page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { scratch } from '../support/native/addon.ts';
+import { copyPackedSources, packedFiles, root } from '../support/packed-package.ts';
+import { follow } from '../support/page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 const PAGE = 'docs/guides/quick-start.md';
 

@@ -1,9 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { scratch } from '../support/native/addon.js';
-import { blocksOf, follow } from '../support/page.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { scratch } from '../support/native/addon.ts';
+import { blocksOf, follow } from '../support/page.ts';
 
 const checkout = join(import.meta.dirname, '../..');
 

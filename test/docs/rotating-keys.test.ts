@@ -2,9 +2,9 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { homeFolder, spawnDev } from '../support/bin/dev.js';
-import { follow } from '../support/page.js';
-import { requireProgram } from '../support/require-program.js';
+import { homeFolder, spawnDev } from '../support/bin/dev.ts';
+import { follow } from '../support/page.ts';
+import { requireProgram } from '../support/require-program.ts';
 
 it('whoever practises the page rotates the root, moves an application and re-encrypts its file', async (context) => {
   requireProgram(context, 'jq');

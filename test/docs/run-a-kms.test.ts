@@ -1,9 +1,9 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
-import { homeFolder } from '../support/bin/dev.js';
-import { follow, type Shell } from '../support/page.js';
+import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.ts';
+import { homeFolder } from '../support/bin/dev.ts';
+import { follow, type Shell } from '../support/page.ts';
 
 it('whoever practises the pages has a sound fleet with a backup, and allows and revokes an application', async () => {
   const home = homeFolder();

@@ -1,9 +1,9 @@
 // `npm test -- vault` runs the commands of the page, which need Vault and the clouds' SDKs.
 import { parse } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { configOf, createWorkspace } from '../support/development-kms.js';
-import { blocksOf } from '../support/page.js';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { configOf, createWorkspace } from '../support/development-kms.ts';
+import { blocksOf } from '../support/page.ts';
 
 const PAGE = 'docs/guides/tokens.md';
 

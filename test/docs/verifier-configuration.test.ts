@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { parseVerifierConfig, readVerifierConfig } from '../../src/verifier/config/verifier-config.js';
+import { parseVerifierConfig, readVerifierConfig } from '../../src/verifier/config/verifier-config.ts';
 
 const page = readFileSync(new URL('../../docs/reference/verifier-configuration.md', import.meta.url), 'utf8');
 const quoted = (cell = ''): string[] => [...cell.matchAll(/`([^`]+)`/g)].map(([, text = '']) => text);

@@ -5,18 +5,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { COMPOSE_HASH, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
-import { NOW as QUOTED_AT, root as quoteRoot } from '../support/attestation/mini-platform.js';
-import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
-import { sampleGpu } from '../support/attestation/sample-gpu.js';
-import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
-import { startMachine } from '../support/cli/machines.js';
-import { IMAGE, NOW } from '../support/development-kms.js';
-import { installPacked, root } from '../support/packed-package.js';
-import { call } from '../support/running-agent.js';
-import { hex } from '../support/vectors.js';
-import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
-import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
+import { COMPOSE_HASH, writeMachineWithGpus } from '../support/attestation/gpu-machine.ts';
+import { NOW as QUOTED_AT, root as quoteRoot } from '../support/attestation/mini-platform.ts';
+import { nvidiaRecording } from '../support/attestation/nvidia-services.ts';
+import { sampleGpu } from '../support/attestation/sample-gpu.ts';
+import { TDX_SAMPLE } from '../support/attestation/sample-quotes.ts';
+import { startMachine } from '../support/cli/machines.ts';
+import { IMAGE, NOW } from '../support/development-kms.ts';
+import { installPacked, root } from '../support/packed-package.ts';
+import { call } from '../support/running-agent.ts';
+import { hex } from '../support/vectors.ts';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.ts';
+import { MACHINE_KINDS } from '../../src/cli/dev/platforms.ts';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 

@@ -5,14 +5,14 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { WAIVERS } from '../../src/attestation/verdict/accepted-names.js';
-import { startMachine } from '../support/cli/machines.js';
-import { scratch } from '../support/native/addon.js';
-import { follow } from '../support/page.js';
-import { requireProgram } from '../support/require-program.js';
-import { simulatedVerdict } from '../support/simulated-verdict.js';
-import { identityOf } from '../support/verifier/sites.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { WAIVERS } from '../../src/attestation/verdict/accepted-names.ts';
+import { startMachine } from '../support/cli/machines.ts';
+import { scratch } from '../support/native/addon.ts';
+import { follow } from '../support/page.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { simulatedVerdict } from '../support/simulated-verdict.ts';
+import { identityOf } from '../support/verifier/sites.ts';
 
 const PAGE = 'docs/guides/verifying-an-application.md';
 

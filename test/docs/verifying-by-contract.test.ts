@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
-import { follow } from '../support/page.js';
+import { follow } from '../support/page.ts';
 
 it('a verdict follows the contract of dstack dev, and refuses the version once it is revoked', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'contract-'));

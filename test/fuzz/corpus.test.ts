@@ -3,10 +3,10 @@
 import { readdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { readCorpus } from '../../fuzz/engine/corpus.js';
-import { execute } from '../../fuzz/engine/execute.js';
-import type { Target } from '../../fuzz/engine/target.js';
-import { WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.js';
+import { readCorpus } from '../../fuzz/engine/corpus.ts';
+import { execute } from '../../fuzz/engine/execute.ts';
+import type { Target } from '../../fuzz/engine/target.ts';
+import { WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.ts';
 
 const folder = (name: string): string => fileURLToPath(new URL(`../../fuzz/${name}`, import.meta.url));
 const names = readdirSync(folder('targets')).map((file) => file.replace(/\.ts$/, ''));

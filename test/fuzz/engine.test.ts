@@ -3,17 +3,17 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { minimise, readCorpus, replaceCorpus, writeInput } from '../../fuzz/engine/corpus.js';
-import { mutateDer } from '../../fuzz/engine/der-mutator.js';
-import { execute } from '../../fuzz/engine/execute.js';
-import { instrument } from '../../fuzz/engine/instrument.js';
-import { mutate } from '../../fuzz/engine/mutate.js';
-import { createRandom } from '../../fuzz/engine/random.js';
-import { openSlot, slotMemory } from '../../fuzz/engine/slot.js';
-import { PropertyError, type Target } from '../../fuzz/engine/target.js';
-import { readDer } from '../../src/lib/encoding/der.js';
-import { sequence, tlv } from '../../src/lib/encoding/der-write.js';
-import { VerificationError } from '../../src/lib/errors/verification-error.js';
+import { minimise, readCorpus, replaceCorpus, writeInput } from '../../fuzz/engine/corpus.ts';
+import { mutateDer } from '../../fuzz/engine/der-mutator.ts';
+import { execute } from '../../fuzz/engine/execute.ts';
+import { instrument } from '../../fuzz/engine/instrument.ts';
+import { mutate } from '../../fuzz/engine/mutate.ts';
+import { createRandom } from '../../fuzz/engine/random.ts';
+import { openSlot, slotMemory } from '../../fuzz/engine/slot.ts';
+import { PropertyError, type Target } from '../../fuzz/engine/target.ts';
+import { readDer } from '../../src/lib/encoding/der.ts';
+import { sequence, tlv } from '../../src/lib/encoding/der-write.ts';
+import { VerificationError } from '../../src/lib/errors/verification-error.ts';
 
 const targetOf = (run: Target['run']): Target => ({
   maxLength: 64,

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, describe, expect, it } from 'vitest';
-import { readCorpus } from '../../fuzz/engine/corpus.js';
-import { slotMemory } from '../../fuzz/engine/slot.js';
-import type * as Supervise from '../../fuzz/engine/supervise.js';
+import { readCorpus } from '../../fuzz/engine/corpus.ts';
+import { slotMemory } from '../../fuzz/engine/slot.ts';
+import type * as Supervise from '../../fuzz/engine/supervise.ts';
 
 // Uses the compiled module, because its thread loads compiled modules.
 const built = new URL('../../dist/fuzz/engine/supervise.js', import.meta.url).href;

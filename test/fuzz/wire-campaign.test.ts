@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { readCorpus, writeInput } from '../../fuzz/engine/corpus.js';
-import type * as Campaign from '../../fuzz/wire/campaign.js';
-import { plainly } from '../../fuzz/wire/play.js';
-import { WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.js';
+import { readCorpus, writeInput } from '../../fuzz/engine/corpus.ts';
+import type * as Campaign from '../../fuzz/wire/campaign.ts';
+import { plainly } from '../../fuzz/wire/play.ts';
+import { WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.ts';
 
 // Uses the compiled module, because it starts compiled modules.
 const { WireCampaign } = (await import(

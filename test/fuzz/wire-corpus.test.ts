@@ -2,12 +2,12 @@
 // and none leaves a connection behind.
 import { fileURLToPath } from 'node:url';
 import { describe, it } from 'vitest';
-import { readCorpus } from '../../fuzz/engine/corpus.js';
-import { LISTENER_KINDS } from '../../fuzz/wire/kinds.js';
-import { play, type Protocol } from '../../fuzz/wire/play.js';
-import type * as Process from '../../fuzz/wire/process.js';
-import { HEALTHY, WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.js';
-import { sampleOf } from '../support/sample.js';
+import { readCorpus } from '../../fuzz/engine/corpus.ts';
+import { LISTENER_KINDS } from '../../fuzz/wire/kinds.ts';
+import { play, type Protocol } from '../../fuzz/wire/play.ts';
+import type * as Process from '../../fuzz/wire/process.ts';
+import { HEALTHY, WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.ts';
+import { sampleOf } from '../support/sample.ts';
 
 // Uses the compiled module, because it starts compiled modules.
 const { startSubject, settled } = (await import(

@@ -1,6 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { expect, it } from 'vitest';
-import { createIfDeclared } from '../../src/guest-agent/declared-keys.js';
+import { createIfDeclared } from '../../src/guest-agent/declared-keys.ts';
 
 it('few calls wait for a hung KMS, so that declared names keep their places', async () => {
   const kms = new EventEmitter();

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest';
-import { createDemoCertificate } from '../../src/guest-agent/demo-cert.js';
-import { certificateEnd } from '../../src/lib/x509/certificate-end.js';
-import { certificatePem } from '../../src/lib/x509/pem.js';
-import { issueRootCa } from '../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../src/lib/x509/validity.js';
-import { keys } from '../support/kms/root-keys.js';
+import { createDemoCertificate } from '../../src/guest-agent/demo-cert.ts';
+import { certificateEnd } from '../../src/lib/x509/certificate-end.ts';
+import { certificatePem } from '../../src/lib/x509/pem.ts';
+import { issueRootCa } from '../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../src/lib/x509/validity.ts';
+import { keys } from '../support/kms/root-keys.ts';
 
 it('replaces the certificate of Info once it has ended, and not before', async () => {
   let [time, issued] = [200_000_000, 0];

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { recoverSecp256k1, secp256k1PublicKey } from '../../src/lib/crypto/secp256k1.js';
-import { messageDigest, purposeDigest, SIGNED_MESSAGE_PREFIX } from '../../src/lib/crypto/sign-message.js';
-import { createKeyDeriver } from '../../src/guest-agent/derive-key.js';
-import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';
+import { recoverSecp256k1, secp256k1PublicKey } from '../../src/lib/crypto/secp256k1.ts';
+import { messageDigest, purposeDigest, SIGNED_MESSAGE_PREFIX } from '../../src/lib/crypto/sign-message.ts';
+import { createKeyDeriver } from '../../src/guest-agent/derive-key.ts';
+import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.ts';
 
 const keys = fixtureKeys();
 const deriver = createKeyDeriver(keys);

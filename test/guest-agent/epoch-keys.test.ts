@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { createDomainKeyDeriver } from '../../src/guest-agent/domain-key.js';
-import { createKeysOfEpochs } from '../../src/guest-agent/epoch-keys.js';
-import { fixtureKeys } from '../support/agent-fixture.js';
-import { refusedWith } from '../support/refused-with.js';
+import { createDomainKeyDeriver } from '../../src/guest-agent/domain-key.ts';
+import { createKeysOfEpochs } from '../../src/guest-agent/epoch-keys.ts';
+import { fixtureKeys } from '../support/agent-fixture.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 it('the KMS is not asked for keys of a later root than that of the boot', async () => {
   const keysOf = createKeysOfEpochs(fixtureKeys(), () => expect.unreachable());

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { createFreshLimit } from '../../src/guest-agent/fresh-limit.js';
+import { createFreshLimit } from '../../src/guest-agent/fresh-limit.ts';
 
 describe('createFreshLimit', () => {
   const options = { perPeer: 2, perPeerMs: 10, total: 5, totalMs: 10, maxPeers: 2 };

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { GpuFigures } from '../../src/attestation/evidence/gpu-source.js';
-import { createGpuSampler } from '../../src/guest-agent/gpu-sampler.js';
+import type { GpuFigures } from '../../src/attestation/evidence/gpu-source.ts';
+import { createGpuSampler } from '../../src/guest-agent/gpu-sampler.ts';
 
 const busy = (utilizationGpu: number): GpuFigures => ({
   gpus: [{ index: 0, uuid: 'GPU-0', pciBusId: '', utilizationGpu, errors: [] }],

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { type Container, healthOfContainers, healthOfStatusFile, HealthWatch } from '../../src/guest-agent/health.js';
+import { type Container, healthOfContainers, healthOfStatusFile, HealthWatch } from '../../src/guest-agent/health.ts';
 
 const container = (health: Container['health'], running = true): Container => ({ name: health, running, health });
 const NOW = 1_800_000_000;

@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { MAX_COMPOSE_BYTES, parseAppCompose } from '../../src/guest-agent/app-compose.js';
-import { type AppKeys, formatAppKeys, keyProviderId, parseAppKeys } from '../../src/client/app-keys.js';
-import { parseSysConfig } from '../../src/client/sys-config.js';
-import { checkProvider } from '../../src/guest-agent/provisioning/key-source.js';
-import { writeKeysFile } from '../../src/guest-agent/provisioning/keys-file.js';
-import { readCompose } from '../../src/guest-agent/provisioning/machine-files.js';
-import { errorCode, fixtureFile, fixtureKeys, hex } from '../support/agent-fixture.js';
-import { refusedWith } from '../support/refused-with.js';
-import { agentDirectory } from '../support/running-agent.js';
+import { MAX_COMPOSE_BYTES, parseAppCompose } from '../../src/guest-agent/app-compose.ts';
+import { type AppKeys, formatAppKeys, keyProviderId, parseAppKeys } from '../../src/client/app-keys.ts';
+import { parseSysConfig } from '../../src/client/sys-config.ts';
+import { checkProvider } from '../../src/guest-agent/provisioning/key-source.ts';
+import { writeKeysFile } from '../../src/guest-agent/provisioning/keys-file.ts';
+import { readCompose } from '../../src/guest-agent/provisioning/machine-files.ts';
+import { errorCode, fixtureFile, fixtureKeys, hex } from '../support/agent-fixture.ts';
+import { refusedWith } from '../support/refused-with.ts';
+import { agentDirectory } from '../support/running-agent.ts';
 
 const invalid = errorCode('ConfigError', 'CONFIG_INVALID') as Error;
 const malformed = errorCode('ConfigError', 'CONFIG_MALFORMED') as Error;

@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest';
-import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { appInfo } from '../../src/attestation/evidence/measurements.js';
-import { recordingJson } from '../../src/attestation/recording.js';
-import { recordedSources } from '../../src/attestation/sources.js';
-import { ownAppInfo } from '../../src/guest-agent/own-app-info.js';
-import { sha256 } from '../../src/lib/crypto/sha256.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { machineNamed, PLATFORMS } from '../support/any-platform.js';
-import { clock, SEED, testApp } from '../support/development-kms.js';
+import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.ts';
+import { appInfo } from '../../src/attestation/evidence/measurements.ts';
+import { recordingJson } from '../../src/attestation/recording.ts';
+import { recordedSources } from '../../src/attestation/sources.ts';
+import { ownAppInfo } from '../../src/guest-agent/own-app-info.ts';
+import { sha256 } from '../../src/lib/crypto/sha256.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { machineNamed, PLATFORMS } from '../support/any-platform.ts';
+import { clock, SEED, testApp } from '../support/development-kms.ts';
 
 const app = testApp('own');
 const sources = recordedSources(recordingJson(vendorAnswers(SEED, { now: clock() })));

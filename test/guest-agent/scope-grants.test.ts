@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { createDomainKeyDeriver } from '../../src/guest-agent/domain-key.js';
-import { createScopeGrants } from '../../src/guest-agent/scope-grants.js';
-import { fixtureKeys } from '../support/agent-fixture.js';
-import { tokenVector } from '../support/app/guest-api-vectors.js';
-import { refusedWith } from '../support/refused-with.js';
+import { createDomainKeyDeriver } from '../../src/guest-agent/domain-key.ts';
+import { createScopeGrants } from '../../src/guest-agent/scope-grants.ts';
+import { fixtureKeys } from '../support/agent-fixture.ts';
+import { tokenVector } from '../support/app/guest-api-vectors.ts';
+import { refusedWith } from '../support/refused-with.ts';
 
 it('no token counts on a machine whose evidence names no application', async () => {
   const domainKeys = createDomainKeyDeriver(fixtureKeys());

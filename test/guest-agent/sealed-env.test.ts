@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { seal } from '../../src/lib/crypto/sealed-env/cipher.js';
-import { encodeEnvelope, type SealedEpochs } from '../../src/lib/crypto/sealed-env/envelope.js';
-import { x25519PublicKey } from '../../src/lib/crypto/x25519.js';
-import { createKeysOfEpochs, type EpochKeys } from '../../src/guest-agent/epoch-keys.js';
-import { openSealedEnv } from '../../src/guest-agent/sealed-env.js';
+import { seal } from '../../src/lib/crypto/sealed-env/cipher.ts';
+import { encodeEnvelope, type SealedEpochs } from '../../src/lib/crypto/sealed-env/envelope.ts';
+import { x25519PublicKey } from '../../src/lib/crypto/x25519.ts';
+import { createKeysOfEpochs, type EpochKeys } from '../../src/guest-agent/epoch-keys.ts';
+import { openSealedEnv } from '../../src/guest-agent/sealed-env.ts';
 
 const SECRET = '07'.repeat(32);
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { createKeyDeriver } from '../../src/guest-agent/derive-key.js';
-import { createAppSigner } from '../../src/guest-agent/sign.js';
-import { verifySignature } from '../../src/guest-agent/verify.js';
-import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';
+import { createKeyDeriver } from '../../src/guest-agent/derive-key.ts';
+import { createAppSigner } from '../../src/guest-agent/sign.ts';
+import { verifySignature } from '../../src/guest-agent/verify.ts';
+import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.ts';
 
 const signer = createAppSigner(createKeyDeriver(fixtureKeys()));
 const hello = Buffer.from('hello');

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SitePlaces } from '../../src/guest-agent/site-places.js';
+import { SitePlaces } from '../../src/guest-agent/site-places.ts';
 
 /** Takes places until the peer gets no more, and returns their number. */
 function fill(places: SitePlaces, peer: string): number {

@@ -1,8 +1,8 @@
 import { connect as connectHttp2 } from 'node:http2';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Listener } from '../../src/http/listen/listener.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { GET_KEY_PATH, baseUrlOf, get, handlerOf, post, raw } from '../support/http/fixture.js';
+import type { Listener } from '../../src/http/listen/listener.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { GET_KEY_PATH, baseUrlOf, get, handlerOf, post, raw } from '../support/http/fixture.ts';
 
 let listener: Listener;
 beforeAll(async () => {

@@ -1,11 +1,11 @@
 import { connect } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { cancelCall, CANCELLATIONS } from '../../bench/soak/cancelled-call.js';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import type { Shares, WatchShares } from '../../src/http/caller/shares.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { createRequestHandler } from '../../src/http/request-handler.js';
-import { fixture, KEY, placeOf } from '../support/http/fixture.js';
+import { cancelCall, CANCELLATIONS } from '../../bench/soak/cancelled-call.ts';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import type { Shares, WatchShares } from '../../src/http/caller/shares.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { createRequestHandler } from '../../src/http/request-handler.ts';
+import { fixture, KEY, placeOf } from '../support/http/fixture.ts';
 
 const OUTCOMES = {
   succeeds: () => KEY,

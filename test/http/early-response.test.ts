@@ -1,9 +1,9 @@
 import { connect } from 'node:net';
 import { afterEach, expect, it } from 'vitest';
-import type { Listener } from '../../src/http/listen/listener.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { createRequestHandler } from '../../src/http/request-handler.js';
-import { fixture } from '../support/http/fixture.js';
+import type { Listener } from '../../src/http/listen/listener.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { createRequestHandler } from '../../src/http/request-handler.ts';
+import { fixture } from '../support/http/fixture.ts';
 import {
   DATA,
   END_HEADERS,
@@ -15,8 +15,8 @@ import {
   frame,
   frames,
   headerBlock,
-} from '../support/http/frames.js';
-import type { Frame } from '../support/http/frames.js';
+} from '../support/http/frames.ts';
+import type { Frame } from '../support/http/frames.ts';
 
 let listener: Listener | null = null;
 afterEach(() => listener?.stop(0));

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { AppraisalError } from '../../src/lib/errors/appraisal-error.js';
-import { CollateralError } from '../../src/lib/errors/collateral-error.js';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { PolicyError } from '../../src/lib/errors/policy-error.js';
-import { ServiceError } from '../../src/lib/errors/service-error.js';
-import type { ServiceCode } from '../../src/lib/errors/service-error.js';
-import { VerificationError } from '../../src/lib/errors/verification-error.js';
-import { withContext } from '../../src/lib/errors/with-context.js';
-import { type ConnectCode, INTERNAL_ERROR_TEXT, toWireError } from '../../src/http/error-map.js';
+import { AppraisalError } from '../../src/lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../src/lib/errors/collateral-error.ts';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { PolicyError } from '../../src/lib/errors/policy-error.ts';
+import { ServiceError } from '../../src/lib/errors/service-error.ts';
+import type { ServiceCode } from '../../src/lib/errors/service-error.ts';
+import { VerificationError } from '../../src/lib/errors/verification-error.ts';
+import { withContext } from '../../src/lib/errors/with-context.ts';
+import { type ConnectCode, INTERNAL_ERROR_TEXT, toWireError } from '../../src/http/error-map.ts';
 
 const CODES: readonly (readonly [ServiceCode, ConnectCode, number])[] = [
   ['UNAUTHORIZED', 'unauthenticated', 401],

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { createGuessLimit } from '../../src/http/caller/guess-limit.js';
+import { createGuessLimit } from '../../src/http/caller/guess-limit.ts';
 
 it('checks one guess a second after the first ten, also of guesses in parallel', async () => {
   let [time, checked] = [0, 0];

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect, it, onTestFinished } from 'vitest';
-import type { Listener } from '../../src/http/listen/listener.js';
-import { startService } from '../support/bin/service.js';
-import { get, post, raw } from '../support/http/fixture.js';
+import type { Listener } from '../../src/http/listen/listener.ts';
+import { startService } from '../support/bin/service.ts';
+import { get, post, raw } from '../support/http/fixture.ts';
 
 const CONNECT = '/dstack.guestagent.v1.GuestAgent';
 const JSON_TYPE = 'Content-Type: application/json';

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { Listener } from '../../src/http/listen/listener.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { listenUnix } from '../../src/http/listen/unix.js';
-import { GET_KEY_PATH, RawClient, get, handlerOf, raw, socketPath } from '../support/http/fixture.js';
+import type { Listener } from '../../src/http/listen/listener.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { listenUnix } from '../../src/http/listen/unix.ts';
+import { GET_KEY_PATH, RawClient, get, handlerOf, raw, socketPath } from '../support/http/fixture.ts';
 import {
   ALTSVC,
   DATA,
@@ -18,7 +18,7 @@ import {
   SETTINGS,
   frame,
   headerBlock,
-} from '../support/http/frames.js';
+} from '../support/http/frames.ts';
 
 const LISTENERS: readonly (readonly [string, () => Promise<Listener>])[] = [
   ['tcp', () => listenTcp({ host: '127.0.0.1', port: 0 }, { handler: handlerOf() })],

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { connect, type OutgoingHttpHeaders } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { baseUrlOf, handlerOf } from '../support/http/fixture.js';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { baseUrlOf, handlerOf } from '../support/http/fixture.ts';
 
 async function request(headers: OutgoingHttpHeaders) {
   const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler: handlerOf() });

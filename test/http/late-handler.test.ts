@@ -1,9 +1,9 @@
 import { afterEach, expect, it } from 'vitest';
-import type { HttpRequest, RequestHandler } from '../../src/http/connection.js';
-import { LateHandler } from '../../src/http/late-handler.js';
-import type { Listener } from '../../src/http/listen/listener.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { get, handlerOf, RawClient, raw } from '../support/http/fixture.js';
+import type { HttpRequest, RequestHandler } from '../../src/http/connection.ts';
+import { LateHandler } from '../../src/http/late-handler.ts';
+import type { Listener } from '../../src/http/listen/listener.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { get, handlerOf, RawClient, raw } from '../support/http/fixture.ts';
 
 let listener: Listener | null = null;
 afterEach(() => listener?.stop(0));

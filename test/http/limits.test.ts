@@ -1,10 +1,10 @@
 import { connect as connectHttp2 } from 'node:http2';
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { HandlerOptions } from '../../src/http/handler-options.js';
-import type { ListenLimits, Listener } from '../../src/http/listen/listener.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { createRequestHandler } from '../../src/http/request-handler.js';
+import type { HandlerOptions } from '../../src/http/handler-options.ts';
+import type { ListenLimits, Listener } from '../../src/http/listen/listener.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { createRequestHandler } from '../../src/http/request-handler.ts';
 import {
   GET_KEY_PATH,
   KEY,
@@ -15,8 +15,8 @@ import {
   parseAnswers,
   post,
   raw,
-} from '../support/http/fixture.js';
-import type { Behaviour, Fixture } from '../support/http/fixture.js';
+} from '../support/http/fixture.ts';
+import type { Behaviour, Fixture } from '../support/http/fixture.ts';
 
 const listeners: Listener[] = [];
 const sessions: ClientHttp2Session[] = [];

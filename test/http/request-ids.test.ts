@@ -2,12 +2,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { ConnectError, createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from '@connectrpc/connect-node';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { createRequestHandler } from '../../src/http/request-handler.js';
-import { Trace, traceHeaders, withTrace } from '../../src/lib/log/trace.js';
-import { CallScheduler } from '../../src/lib/async/call-scheduler.js';
-import { baseUrlOf, type Behaviour, fixture, get, KEY, raw } from '../support/http/fixture.js';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { createRequestHandler } from '../../src/http/request-handler.ts';
+import { Trace, traceHeaders, withTrace } from '../../src/lib/log/trace.ts';
+import { CallScheduler } from '../../src/lib/async/call-scheduler.ts';
+import { baseUrlOf, type Behaviour, fixture, get, KEY, raw } from '../support/http/fixture.ts';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';
 const spanId = 'b7ad6b7169203331';

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
-import { unattested } from '../../src/http/caller/caller.js';
-import { anonymous, attested, notServed, rpcs, type Rpcs } from '../../src/http/rpcs.js';
-import type { CallContext } from '../../src/http/method.js';
+import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.ts';
+import { unattested } from '../../src/http/caller/caller.ts';
+import { anonymous, attested, notServed, rpcs, type Rpcs } from '../../src/http/rpcs.ts';
+import type { CallContext } from '../../src/http/method.ts';
 
 type WorkerRows = Rpcs<typeof Worker>;
 

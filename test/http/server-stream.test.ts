@@ -2,14 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Code, createClient } from '@connectrpc/connect';
 import { createGrpcTransport } from '@connectrpc/connect-node';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { Health, HealthCheckResponse_ServingStatus as Status } from '../../gen/grpc/health/v1/health_pb.js';
-import { loadConnectLibrary } from '../../src/http/connect/handler.js';
-import type { HandlerOptions } from '../../src/http/handler-options.js';
-import { listenTls } from '../../src/http/listen/tls.js';
-import { createRequestHandler } from '../../src/http/request-handler.js';
-import { bindStream } from '../../src/http/server-stream.js';
-import { serverIdentity } from '../support/http/certificates.js';
-import { baseUrlOf, fixture } from '../support/http/fixture.js';
+import { Health, HealthCheckResponse_ServingStatus as Status } from '../../gen/grpc/health/v1/health_pb.ts';
+import { loadConnectLibrary } from '../../src/http/connect/handler.ts';
+import type { HandlerOptions } from '../../src/http/handler-options.ts';
+import { listenTls } from '../../src/http/listen/tls.ts';
+import { createRequestHandler } from '../../src/http/request-handler.ts';
+import { bindStream } from '../../src/http/server-stream.ts';
+import { serverIdentity } from '../support/http/certificates.ts';
+import { baseUrlOf, fixture } from '../support/http/fixture.ts';
 
 async function serve(more: Partial<HandlerOptions> = {}, sessionTimeout = 60_000) {
   await loadConnectLibrary();

@@ -3,11 +3,11 @@ import { connect as connectHttp2 } from 'node:http2';
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from '@connectrpc/connect-node';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import type { Shares } from '../../src/http/caller/shares.js';
-import { listenTcp } from '../../src/http/listen/tcp.js';
-import { bindMethod } from '../../src/http/method.js';
-import { baseUrlOf, get, handlerOf, post, raw, RawClient } from '../support/http/fixture.js';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
+import type { Shares } from '../../src/http/caller/shares.ts';
+import { listenTcp } from '../../src/http/listen/tcp.ts';
+import { bindMethod } from '../../src/http/method.ts';
+import { baseUrlOf, get, handlerOf, post, raw, RawClient } from '../support/http/fixture.ts';
 
 const MIB = 1024 * 1024;
 const TEXT = 'abcdefg"'.repeat((9 * MIB) / 8);

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { filled } from '../support/deploy/filled-template.js';
-import { CHECKOUT } from '../support/machine/laptop.js';
-import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.js';
-import { KMS_URL, Production, sitePins, type Terminal } from '../support/machine/production.js';
-import { VENDOR_OPTIONS } from '../support/machine/vendors.js';
-import { portsAnswer } from '../support/machine/vmm.js';
-import { pinImage } from '../support/machine/pin-image.js';
+import { filled } from '../support/deploy/filled-template.ts';
+import { CHECKOUT } from '../support/machine/laptop.ts';
+import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.ts';
+import { KMS_URL, Production, sitePins, type Terminal } from '../support/machine/production.ts';
+import { VENDOR_OPTIONS } from '../support/machine/vendors.ts';
+import { portsAnswer } from '../support/machine/vmm.ts';
+import { pinImage } from '../support/machine/pin-image.ts';
 
 // The guides beside the main job, and what happens off their path.
 

@@ -1,15 +1,15 @@
 // docs/guides/host-maintenance.md on three hosts. The application has a fourth.
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { Guest } from '../support/machine/guest.js';
-import { deviceIdOf, newHost } from '../support/machine/host.js';
-import { CHECKOUT } from '../support/machine/laptop.js';
-import { OS_IMAGES } from '../support/machine/os-images.js';
-import { Production, type Terminal } from '../support/machine/production.js';
-import { VENDOR_OPTIONS } from '../support/machine/vendors.js';
-import type { Vmm } from '../support/machine/vmm.js';
-import { sampleOf } from '../support/sample.js';
-import { pinImage } from '../support/machine/pin-image.js';
+import type { Guest } from '../support/machine/guest.ts';
+import { deviceIdOf, newHost } from '../support/machine/host.ts';
+import { CHECKOUT } from '../support/machine/laptop.ts';
+import { OS_IMAGES } from '../support/machine/os-images.ts';
+import { Production, type Terminal } from '../support/machine/production.ts';
+import { VENDOR_OPTIONS } from '../support/machine/vendors.ts';
+import type { Vmm } from '../support/machine/vmm.ts';
+import { sampleOf } from '../support/sample.ts';
+import { pinImage } from '../support/machine/pin-image.ts';
 
 const [GUIDE, CONTAINERS] = ['docs/guides/host-maintenance.md', 'docs/guides/kms-in-containers.md'];
 const NAMES = ['kms', 'kms-2', 'kms-3'];

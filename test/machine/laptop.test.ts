@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { startLaptop } from '../support/machine/laptop.js';
-import { type Machine, REGISTRY } from '../support/machine/machine.js';
+import { startLaptop } from '../support/machine/laptop.ts';
+import { type Machine, REGISTRY } from '../support/machine/machine.ts';
 
 describe('a test machine', () => {
   let laptop: Machine;

@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createAgentDirectory } from '../support/agent-directory.js';
-import { createWorkspace, SEED } from '../support/development-kms.js';
-import { Replica } from '../support/kms/replica.js';
-import { serveEntry } from '../support/native/tsm-entry.js';
-import { call, startAgent } from '../support/running-agent.js';
-import { TlsClient } from '../support/tls-client.js';
+import { createAgentDirectory } from '../support/agent-directory.ts';
+import { createWorkspace, SEED } from '../support/development-kms.ts';
+import { Replica } from '../support/kms/replica.ts';
+import { serveEntry } from '../support/native/tsm-entry.ts';
+import { call, startAgent } from '../support/running-agent.ts';
+import { TlsClient } from '../support/tls-client.ts';
 
 // The lean builds off the path of the guides, which the other files follow with them. scripts/test-machine.ts makes the builds.
 

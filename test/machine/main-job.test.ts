@@ -6,14 +6,14 @@ import {
   IMAGE_SOCKET,
   publishAgentService,
   SERVICE_SOCKET,
-} from '../support/machine/agent-service.js';
-import type { Guest } from '../support/machine/guest.js';
-import { CHECKOUT } from '../support/machine/laptop.js';
-import { OS_IMAGES } from '../support/machine/os-images.js';
-import { pinImage } from '../support/machine/pin-image.js';
-import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/machine/production.js';
-import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
+} from '../support/machine/agent-service.ts';
+import type { Guest } from '../support/machine/guest.ts';
+import { CHECKOUT } from '../support/machine/laptop.ts';
+import { OS_IMAGES } from '../support/machine/os-images.ts';
+import { pinImage } from '../support/machine/pin-image.ts';
+import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/machine/production.ts';
+import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.ts';
 
 const DEPLOYING = 'docs/guides/deploying.md';
 const ROTATING = 'docs/guides/rotating-keys.md';

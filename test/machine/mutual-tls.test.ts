@@ -3,12 +3,12 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
-import { inRepository } from '../support/cluster/programs.js';
-import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.js';
-import { CHECKOUT, startLaptop } from '../support/machine/laptop.js';
-import { type Machine, REGISTRY } from '../support/machine/machine.js';
-import { Rehearsal } from '../support/machine/rehearsal.js';
-import { blocksOf } from '../support/page.js';
+import { inRepository } from '../support/cluster/programs.ts';
+import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.ts';
+import { CHECKOUT, startLaptop } from '../support/machine/laptop.ts';
+import { type Machine, REGISTRY } from '../support/machine/machine.ts';
+import { Rehearsal } from '../support/machine/rehearsal.ts';
+import { blocksOf } from '../support/page.ts';
 
 // Mutual TLS between applications on a real engine, each with our agent's container, while certificates end in real time.
 

@@ -3,11 +3,11 @@ import { mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { CHECKOUT, startLaptop } from '../support/machine/laptop.js';
-import { writePolicyImages } from '../support/machine/policy-images.js';
-import { openTerminal, type Terminal } from '../support/machine/terminal.js';
-import { blocksOf, examplesOf } from '../support/page.js';
-import { sampleOf } from '../support/sample.js';
+import { CHECKOUT, startLaptop } from '../support/machine/laptop.ts';
+import { writePolicyImages } from '../support/machine/policy-images.ts';
+import { openTerminal, type Terminal } from '../support/machine/terminal.ts';
+import { blocksOf, examplesOf } from '../support/page.ts';
+import { sampleOf } from '../support/sample.ts';
 
 const PAGE = 'docs/guides/policy-service.md';
 const HOST = 'laptop.example.com';

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { CHECKOUT, startLaptop } from '../support/machine/laptop.js';
-import { blocksOf, examplesOf, patternOf } from '../support/page.js';
+import { CHECKOUT, startLaptop } from '../support/machine/laptop.ts';
+import { blocksOf, examplesOf, patternOf } from '../support/page.ts';
 
 it('the guide runs the container of the Python example on an engine, with its secret', async () => {
   const laptop = await startLaptop();

@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { asDelivered, environmentFileText } from '../../src/cli/dev/containers/environment-file.js';
-import { AGENT_SETTINGS } from '../../src/cli/shared/compose/agent-service.js';
-import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.js';
-import { startLaptop } from '../support/machine/laptop.js';
-import type { Machine } from '../support/machine/machine.js';
-import { blocksOf, examplesOf, patternOf } from '../support/page.js';
+import { asDelivered, environmentFileText } from '../../src/cli/dev/containers/environment-file.ts';
+import { AGENT_SETTINGS } from '../../src/cli/shared/compose/agent-service.ts';
+import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.ts';
+import { startLaptop } from '../support/machine/laptop.ts';
+import type { Machine } from '../support/machine/machine.ts';
+import { blocksOf, examplesOf, patternOf } from '../support/page.ts';
 
 // `dstack dev --up` on a real engine, as an ordinary user.
 

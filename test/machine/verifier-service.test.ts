@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.js';
-import { IMAGE_URL } from '../support/machine/front.js';
-import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.js';
-import { CHECKOUT } from '../support/machine/laptop.js';
-import { OS_IMAGES } from '../support/machine/os-images.js';
-import { Production, type Terminal } from '../support/machine/production.js';
-import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../support/machine/vendors.js';
-import { VMM_TOKEN } from '../support/machine/vmm.js';
+import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.ts';
+import { IMAGE_URL } from '../support/machine/front.ts';
+import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.ts';
+import { CHECKOUT } from '../support/machine/laptop.ts';
+import { OS_IMAGES } from '../support/machine/os-images.ts';
+import { Production, type Terminal } from '../support/machine/production.ts';
+import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../support/machine/vendors.ts';
+import { VMM_TOKEN } from '../support/machine/vmm.ts';
 
 const PAGE = 'docs/guides/verifier-service.md';
 const { hash } = OS_IMAGES['dstack-0.5.11'];

@@ -1,10 +1,10 @@
 import { mkdir, stat } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
 import { describe, expect, test } from 'vitest';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure } from '../support/native/addon.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { holdLock } from '../support/native/hold-lock.js';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure } from '../support/native/addon.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { holdLock } from '../support/native/hold-lock.ts';
 
 // A device that takes longer than the deadline leaves nothing behind. The waits here can be interrupted in the kernel,
 // like those of the real drivers.

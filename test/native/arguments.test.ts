@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { addon, call } from '../support/native/addon.js';
+import { addon, call } from '../support/native/addon.ts';
 
 const bytes = (length: number): Uint8Array => new Uint8Array(length);
 

@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { scratch } from '../support/native/addon.js';
+import { scratch } from '../support/native/addon.ts';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 

@@ -1,14 +1,14 @@
 import { mkdir, readFile, readdir, rmdir } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
 import { describe, expect, test, vi } from 'vitest';
-import { parseQuote } from '../../src/attestation/tdx/quote.js';
-import type { TsmQuoteRequest } from '../../src/native/binding.js';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure } from '../support/native/addon.js';
-import { callElsewhere } from '../support/native/call-elsewhere.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
-import { holdLock } from '../support/native/hold-lock.js';
+import { parseQuote } from '../../src/attestation/tdx/quote.ts';
+import type { TsmQuoteRequest } from '../../src/native/binding.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure } from '../support/native/addon.ts';
+import { callElsewhere } from '../support/native/call-elsewhere.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
+import { holdLock } from '../support/native/hold-lock.ts';
 
 // notes/attestation.md sections 1.1 and 1.5, from the addon through the kernel to a directory that behaves as
 // configfs-tsm does.

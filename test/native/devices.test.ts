@@ -1,8 +1,8 @@
 import { mkdir, readFile, readdir, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure, scratch } from '../support/native/addon.js';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure, scratch } from '../support/native/addon.ts';
 
 const native = loadNative();
 const ENOTTY = 25;

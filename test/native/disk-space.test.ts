@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { readSystem } from '../../src/guest-agent/machine/system-statistics.js';
-import { SegmentFiles } from '../../src/kms/audit/segment-files.js';
-import { freeBytesAt } from '../../src/kms/store/disk-probes.js';
-import { diskSpaceOf } from '../../src/lib/files/disk-space.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
+import { readSystem } from '../../src/guest-agent/machine/system-statistics.ts';
+import { SegmentFiles } from '../../src/kms/audit/segment-files.ts';
+import { freeBytesAt } from '../../src/kms/store/disk-probes.ts';
+import { diskSpaceOf } from '../../src/lib/files/disk-space.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
 
 const MIB = 2 ** 20;
 

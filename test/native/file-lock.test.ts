@@ -2,9 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure, scratch } from '../support/native/addon.js';
-import { holdLock } from '../support/native/hold-lock.js';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure, scratch } from '../support/native/addon.ts';
+import { holdLock } from '../support/native/hold-lock.ts';
 
 const native = loadNative();
 const times = { pollIntervalMs: 2, deadlineMs: 2000 };

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { defaultAddonPath } from '../../src/native/addon-path.js';
+import { defaultAddonPath } from '../../src/native/addon-path.ts';
 
 const NOBODY = 65_534;
 const SCRIPT = `const { statSync } = require('node:fs');

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { loadNative } from '../../src/native/loader.js';
-import { scratch } from '../support/native/addon.js';
+import { loadNative } from '../../src/native/loader.ts';
+import { scratch } from '../support/native/addon.ts';
 
 const native = loadNative();
 

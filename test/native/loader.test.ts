@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { once } from 'node:events';
 import { describe, expect, test } from 'vitest';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { NativeModuleError } from '../../src/lib/errors/native-module-error.js';
-import { defaultAddonPath } from '../../src/native/addon-path.js';
-import { fromNativeError, loadNative } from '../../src/native/loader.js';
-import { scratch } from '../support/native/addon.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { NativeModuleError } from '../../src/lib/errors/native-module-error.ts';
+import { defaultAddonPath } from '../../src/native/addon-path.ts';
+import { fromNativeError, loadNative } from '../../src/native/loader.ts';
+import { scratch } from '../support/native/addon.ts';
 
 function thrown(work: () => unknown): unknown {
   try {

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import { expect, test } from 'vitest';
-import { systemLookup } from '../../src/http/client/system-lookup.js';
-import { defaultAddonPath } from '../../src/native/addon-path.js';
+import { systemLookup } from '../../src/http/client/system-lookup.ts';
+import { defaultAddonPath } from '../../src/native/addon-path.ts';
 
 const descriptors = (): number => readdirSync('/proc/self/fd').length;
 

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { decode, encode } from 'cborg';
 import { describe, expect, test } from 'vitest';
-import { encodeNsmRequest } from '../../src/attester/nsm-message.js';
-import { developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure } from '../support/native/addon.js';
-import { imageHash } from '../support/native/fuse/machine.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
+import { encodeNsmRequest } from '../../src/attester/nsm-message.ts';
+import { developmentPcrs } from '../../src/simulator/nitro/nitro-platform.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure } from '../support/native/addon.ts';
+import { imageHash } from '../support/native/fuse/machine.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
 
 // notes/attestation.md section 1.6: sends messages through the kernel to an imitated module.
 

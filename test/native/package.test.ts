@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { installPacked, root } from '../support/packed-package.js';
+import { installPacked, root } from '../support/packed-package.ts';
 
 // The npm package as installed by a user, with binaries made by the project's own script.
 

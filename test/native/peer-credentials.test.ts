@@ -4,9 +4,9 @@ import { openSync, closeSync } from 'node:fs';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { loadNative } from '../../src/native/loader.js';
-import { scratch } from '../support/native/addon.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { scratch } from '../support/native/addon.ts';
 
 const native = loadNative();
 

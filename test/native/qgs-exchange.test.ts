@@ -3,9 +3,9 @@ import { createServer, type Socket } from 'node:net';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { loadNative } from '../../src/native/loader.js';
-import { scratch } from '../support/native/addon.js';
-import { withShim } from '../support/native/with-shim.js';
+import { loadNative } from '../../src/native/loader.ts';
+import { scratch } from '../support/native/addon.ts';
+import { withShim } from '../support/native/with-shim.ts';
 
 const callWith = withShim();
 const options = { cid: 2, port: 4050, message: { hex: '0102030405' }, deadlineMs: 3000 };

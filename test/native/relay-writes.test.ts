@@ -2,8 +2,8 @@ import { closeSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync } f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { descriptorOutput } from '../../src/daemon/standard-error.js';
-import { loadNative } from '../../src/native/loader.js';
+import { descriptorOutput } from '../../src/daemon/standard-error.ts';
+import { loadNative } from '../../src/native/loader.ts';
 
 function relayTo(path: string) {
   const file = openSync(path, 'w');

@@ -1,16 +1,16 @@
 import { describe, expect, test } from 'vitest';
-import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { parseSnpReport } from '../../src/attestation/sev-snp/report.js';
-import type { SnpExtendedReport } from '../../src/native/binding.js';
-import { loadNative } from '../../src/native/loader.js';
-import { snpCertificateChain } from '../../src/simulator/snp/snp-certificates.js';
-import { createDevelopmentSnpPki } from '../../src/simulator/snp/snp-pki.js';
-import { expectFailure } from '../support/native/addon.js';
-import { app, seed } from '../support/native/fuse/machine.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
-import { partsOf, snpSource, verify } from '../support/native/snp-source.js';
+import { bootInfo } from '../../src/attestation/evidence/boot-info.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { parseSnpReport } from '../../src/attestation/sev-snp/report.ts';
+import type { SnpExtendedReport } from '../../src/native/binding.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { snpCertificateChain } from '../../src/simulator/snp/snp-certificates.ts';
+import { createDevelopmentSnpPki } from '../../src/simulator/snp/snp-pki.ts';
+import { expectFailure } from '../support/native/addon.ts';
+import { app, seed } from '../support/native/fuse/machine.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
+import { partsOf, snpSource, verify } from '../support/native/snp-source.ts';
 
 // Tests SNP_GET_EXT_REPORT of Linux include/uapi/linux/sev-guest.h, from the addon through the kernel
 // (notes/attestation.md section 1.9).

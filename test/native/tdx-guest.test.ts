@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { describe, expect, test } from 'vitest';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure } from '../support/native/addon.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure } from '../support/native/addon.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
 
 // Tests the ioctls and register files of notes/attestation.md sections 1.2 and 1.4, from the addon through the kernel to
 // an imitated trust domain.

@@ -1,12 +1,12 @@
 import { performance } from 'node:perf_hooks';
 import { describe, expect, test } from 'vitest';
-import type { TpmDevice } from '../../src/native/binding.js';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure } from '../support/native/addon.js';
-import { ECC_TEMPLATE } from '../support/native/fuse/gcp-tpm.js';
-import { mountDevices } from '../support/native/fuse/mounted.js';
-import { ERRNO } from '../support/native/fuse/nodes.js';
-import { withTpm } from '../support/native/fuse/tpm-client.js';
+import type { TpmDevice } from '../../src/native/binding.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure } from '../support/native/addon.ts';
+import { ECC_TEMPLATE } from '../support/native/fuse/gcp-tpm.ts';
+import { mountDevices } from '../support/native/fuse/mounted.ts';
+import { ERRNO } from '../support/native/fuse/nodes.ts';
+import { withTpm } from '../support/native/fuse/tpm-client.ts';
 
 // Tests how commands are transported, whatever they contain: notes/attestation.md section 1.7 and Linux
 // drivers/char/tpm/tpm-dev-common.c.

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { defaultAddonPath } from '../../src/native/addon-path.js';
+import { defaultAddonPath } from '../../src/native/addon-path.ts';
 
 // Every tenth block stays, so that malloc cannot simply shorten its heap.
 const SCRIPT = `const addon = require(process.argv[1]);

@@ -2,10 +2,10 @@ import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { describe, expect, test, vi } from 'vitest';
-import type { TsmQuoteRequest } from '../../src/native/binding.js';
-import { loadNative } from '../../src/native/loader.js';
-import { expectFailure, scratch } from '../support/native/addon.js';
-import { makeEntry, serveEntry } from '../support/native/tsm-entry.js';
+import type { TsmQuoteRequest } from '../../src/native/binding.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { expectFailure, scratch } from '../support/native/addon.ts';
+import { makeEntry, serveEntry } from '../support/native/tsm-entry.ts';
 
 // Plain files replace configfs here; configfs-tsm.test.ts tests with a kernel that answers.
 

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Agent, request } from 'undici';
 import { expect, onTestFinished, test } from 'vitest';
-import { type AgentDirectory, createAgentDirectory } from '../support/agent-directory.js';
-import { scratch } from '../support/native/addon.js';
-import { buildLibrary } from '../support/native/with-shim.js';
+import { type AgentDirectory, createAgentDirectory } from '../support/agent-directory.ts';
+import { scratch } from '../support/native/addon.ts';
+import { buildLibrary } from '../support/native/with-shim.ts';
 
 // The real process of the agent, configured to listen on vsock. Only the library that imitates vsock is not production
 // code.

@@ -6,12 +6,12 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { defaultAddonPath } from '../../src/native/addon-path.js';
-import { loadNative } from '../../src/native/loader.js';
-import { connectVsock, listenOnVsock } from '../../src/native/vsock.js';
-import { scratch } from '../support/native/addon.js';
-import { closed, everything, type VsockChild, vsockChild } from '../support/native/vsock-child.js';
-import { buildLibrary } from '../support/native/with-shim.js';
+import { defaultAddonPath } from '../../src/native/addon-path.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { connectVsock, listenOnVsock } from '../../src/native/vsock.ts';
+import { scratch } from '../support/native/addon.ts';
+import { closed, everything, type VsockChild, vsockChild } from '../support/native/vsock-child.ts';
+import { buildLibrary } from '../support/native/with-shim.ts';
 
 // The real addon, in a process whose vsock system calls use unix sockets; its clients connect from here.
 

@@ -5,21 +5,21 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { DEVELOPMENT_ROOT_FILES, developmentRoots, writeDevelopmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
-import { bytes } from '../support/agent-fixture.js';
-import { type AgentDirectory, createAgentDirectory, SEED } from '../support/agent-directory.js';
-import { scratch } from '../support/native/addon.js';
-import { buildLibrary } from '../support/native/with-shim.js';
-import { portOf } from '../support/recorded-kms.js';
-import { clock, startAgent } from '../support/running-agent.js';
-import { startTestRelay, type TestRelay } from '../support/connect-relay.js';
-import { DSTACK } from '../support/bin/command.js';
-import { createRootedKms } from '../support/kms/first-root.js';
-import { NAMED_ROOTS } from '../support/kms/completed-config.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.ts';
+import { DEVELOPMENT_ROOT_FILES, developmentRoots, writeDevelopmentRoots } from '../../src/simulator/roots.ts';
+import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.ts';
+import { bytes } from '../support/agent-fixture.ts';
+import { type AgentDirectory, createAgentDirectory, SEED } from '../support/agent-directory.ts';
+import { scratch } from '../support/native/addon.ts';
+import { buildLibrary } from '../support/native/with-shim.ts';
+import { portOf } from '../support/recorded-kms.ts';
+import { clock, startAgent } from '../support/running-agent.ts';
+import { startTestRelay, type TestRelay } from '../support/connect-relay.ts';
+import { DSTACK } from '../support/bin/command.ts';
+import { createRootedKms } from '../support/kms/first-root.ts';
+import { NAMED_ROOTS } from '../support/kms/completed-config.ts';
 
 // Enclaves have no network. Programs here run in a network namespace without any interface, not even loopback. What they
 // reach, they reach through the relay: over a unix socket, or over vsock, which a library imitates.

@@ -1,14 +1,14 @@
 import { writeFileSync } from 'node:fs';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.ts';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp } from '../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
-import { createMachine, type MachineName } from '../../src/simulator/machines.js';
-import { clock, configOf, createWorkspace, IMAGE, SEED, testApp, type Workspace } from '../support/development-kms.js';
-import { portOf } from '../support/recorded-kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.ts';
+import { createMachine, type MachineName } from '../../src/simulator/machines.ts';
+import { clock, configOf, createWorkspace, IMAGE, SEED, testApp, type Workspace } from '../support/development-kms.ts';
+import { portOf } from '../support/recorded-kms.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 

@@ -4,12 +4,12 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../src/app/kms/kms.js';
-import { createWebhookPolicy } from '../../src/kms/policy/webhook/webhook-policy.js';
-import { clock, configOf, testApp } from '../support/development-kms.js';
-import { post } from '../support/kms/onboard-client.js';
-import { Replica, replicaWorkspace, STANDALONE } from '../support/kms/replica.js';
-import { serving } from '../support/served-policy.js';
+import { createKmsApp } from '../../src/app/kms/kms.ts';
+import { createWebhookPolicy } from '../../src/kms/policy/webhook/webhook-policy.ts';
+import { clock, configOf, testApp } from '../support/development-kms.ts';
+import { post } from '../support/kms/onboard-client.ts';
+import { Replica, replicaWorkspace, STANDALONE } from '../support/kms/replica.ts';
+import { serving } from '../support/served-policy.ts';
 
 const APP = testApp('has data');
 const bootstrap = async (kms: Replica) => (await post(kms.port, 'Bootstrap', { domain: 'localhost' })).body;

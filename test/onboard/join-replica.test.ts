@@ -2,12 +2,12 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { attestedIdentity, machineOf, testApp } from '../support/development-kms.js';
-import { openWindow } from '../support/kms/admin-client.js';
-import { post, serving } from '../support/kms/onboard-client.js';
-import { restart, start, type Started, startSource, stopAll, stops, unattended } from '../support/kms/replicas.js';
-import { startTestKms } from '../support/test-kms.js';
-import { type ClientIdentity, TlsClient } from '../support/tls-client.js';
+import { attestedIdentity, machineOf, testApp } from '../support/development-kms.ts';
+import { openWindow } from '../support/kms/admin-client.ts';
+import { post, serving } from '../support/kms/onboard-client.ts';
+import { restart, start, type Started, startSource, stopAll, stops, unattended } from '../support/kms/replicas.ts';
+import { startTestKms } from '../support/test-kms.ts';
+import { type ClientIdentity, TlsClient } from '../support/tls-client.ts';
 
 afterEach(stopAll);
 

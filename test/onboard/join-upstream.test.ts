@@ -4,11 +4,11 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, expect, it } from 'vitest';
-import { createKmsApp } from '../../src/app/kms/kms.js';
-import { p256KeyFromPem } from '../../src/lib/crypto/p256-pem.js';
-import { K256Key } from '../../src/lib/crypto/sign-message.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.js';
+import { createKmsApp } from '../../src/app/kms/kms.ts';
+import { p256KeyFromPem } from '../../src/lib/crypto/p256-pem.ts';
+import { K256Key } from '../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.ts';
 import {
   attestedClient,
   configOf,
@@ -16,13 +16,13 @@ import {
   machineOf,
   testApp,
   type Workspace,
-} from '../support/development-kms.js';
-import { openWindow } from '../support/kms/admin-client.js';
-import { post, serving } from '../support/kms/onboard-client.js';
-import { restart, start, stopAll, stops, unattended } from '../support/kms/replicas.js';
-import { keys as rootKeys } from '../support/kms/root-keys.js';
-import { identityOf, portOf } from '../support/recorded-kms.js';
-import { TlsClient } from '../support/tls-client.js';
+} from '../support/development-kms.ts';
+import { openWindow } from '../support/kms/admin-client.ts';
+import { post, serving } from '../support/kms/onboard-client.ts';
+import { restart, start, stopAll, stops, unattended } from '../support/kms/replicas.ts';
+import { keys as rootKeys } from '../support/kms/root-keys.ts';
+import { identityOf, portOf } from '../support/recorded-kms.ts';
+import { TlsClient } from '../support/tls-client.ts';
 
 const VECTORS = fileURLToPath(new URL('../vectors/handover/', import.meta.url));
 const at = (path: string): string => join(VECTORS, path);

@@ -2,12 +2,12 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { joinAnyKms } from '../../src/onboard/join.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import { completedConfig } from '../support/kms/completed-config.js';
-import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
-import type { JoinRequest, MadeKeys } from '../../src/onboard/onboarding.js';
-import { fakeTiming } from '../support/fake-timing.js';
+import { joinAnyKms } from '../../src/onboard/join.ts';
+import { SILENT } from '../../src/lib/log/log.ts';
+import { completedConfig } from '../support/kms/completed-config.ts';
+import { KmsClientError } from '../../src/lib/errors/kms-client-error.ts';
+import type { JoinRequest, MadeKeys } from '../../src/onboard/onboarding.ts';
+import { fakeTiming } from '../support/fake-timing.ts';
 
 const URLS = ['https://a.example', 'https://b.example'];
 const config = completedConfig(

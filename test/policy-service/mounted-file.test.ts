@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { request } from 'undici';
 import { expect, it, onTestFinished, type TestContext } from 'vitest';
-import { revoke } from '../../src/cli/policy/command.js';
-import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
-import { DSTACK } from '../support/kms-process.js';
-import { Replica, STANDALONE } from '../support/kms/replica.js';
-import { scratch } from '../support/native/addon.js';
-import { serving, withApp } from '../support/served-policy.js';
+import { revoke } from '../../src/cli/policy/command.ts';
+import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.ts';
+import { DSTACK } from '../support/kms-process.ts';
+import { Replica, STANDALONE } from '../support/kms/replica.ts';
+import { scratch } from '../support/native/addon.ts';
+import { serving, withApp } from '../support/served-policy.ts';
 
 const SOUND = JSON.stringify(withApp({}));
 const REPLACED = 'is mounted alone, and was replaced';

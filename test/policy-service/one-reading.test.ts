@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { tryPolicy } from '../../src/cli/kms/check/policy.js';
-import { listPolicy } from '../../src/cli/policy/command.js';
-import { loadPolicyFile } from '../../src/cli/policy/edit.js';
-import { completedConfig } from '../support/kms/completed-config.js';
-import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
-import { serving, withApp } from '../support/served-policy.js';
+import { tryPolicy } from '../../src/cli/kms/check/policy.ts';
+import { listPolicy } from '../../src/cli/policy/command.ts';
+import { loadPolicyFile } from '../../src/cli/policy/edit.ts';
+import { completedConfig } from '../support/kms/completed-config.ts';
+import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.ts';
+import { serving, withApp } from '../support/served-policy.ts';
 
 const OTHER = 'ab'.repeat(20);
 const SOUND = withApp({}) as { readonly apps: object };

@@ -1,13 +1,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { activateRoot, markLeaked, registerRoot, stayAll } from '../../src/cli/policy/changes.js';
-import type { PolicyDocument } from '../../src/cli/policy/document.js';
-import { editPolicy } from '../../src/cli/policy/edit.js';
-import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { testApp } from '../support/development-kms.js';
-import { Replica, replicaWorkspace } from '../support/kms/replica.js';
-import { serving, withApp } from '../support/served-policy.js';
+import { activateRoot, markLeaked, registerRoot, stayAll } from '../../src/cli/policy/changes.ts';
+import type { PolicyDocument } from '../../src/cli/policy/document.ts';
+import { editPolicy } from '../../src/cli/policy/edit.ts';
+import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { testApp } from '../support/development-kms.ts';
+import { Replica, replicaWorkspace } from '../support/kms/replica.ts';
+import { serving, withApp } from '../support/served-policy.ts';
 
 it.each(['auto', 'authorize'])(
   'takes a KMS with calls = %s through bootstrap, rotation and a leak',

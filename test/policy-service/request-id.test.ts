@@ -3,10 +3,10 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
-import { REQUEST_ID } from '../../src/kms/policy/webhook/webhook-calls.js';
-import { createWebhookExchange } from '../../src/kms/policy/webhook/webhook-exchange.js';
-import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
-import { serving, withApp } from '../support/served-policy.js';
+import { REQUEST_ID } from '../../src/kms/policy/webhook/webhook-calls.ts';
+import { createWebhookExchange } from '../../src/kms/policy/webhook/webhook-exchange.ts';
+import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.ts';
+import { serving, withApp } from '../support/served-policy.ts';
 
 it.each([
   ['file/app', JSON.stringify(NOBODY)],

@@ -1,8 +1,8 @@
 // `buf breaking` pins names, types and numbers. Callers of prpc rely on more than that (notes/prpc.md section 12).
 import { type DescMessage, getOption } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { omit_empty, prpc_name } from '../../gen/dstack/options/v1/options_pb.js';
-import { RELEASED_PROTOS, todaysProtos } from '../support/released-protos.js';
+import { omit_empty, prpc_name } from '../../gen/dstack/options/v1/options_pb.ts';
+import { RELEASED_PROTOS, todaysProtos } from '../support/released-protos.ts';
 
 const files = await todaysProtos();
 const methods = files.flatMap(({ services }) => services).flatMap((service) => service.methods);

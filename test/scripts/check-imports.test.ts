@@ -23,9 +23,9 @@ function check(files: Record<string, string>, page = PAGE) {
 
 it('finds a cycle through a dynamic import, a type import and a re-export', () => {
   const files = {
-    'cli/a.ts': `await import(\n'./b.js');`,
-    'cli/b.ts': `import type { C } from './c.js';`,
-    'cli/c.ts': `export * from './a.js';`,
+    'cli/a.ts': `await import(\n'./b.ts');`,
+    'cli/b.ts': `import type { C } from './c.ts';`,
+    'cli/c.ts': `export * from './a.ts';`,
   };
   expect(check(files)).toEqual({
     status: 1,
@@ -35,8 +35,8 @@ it('finds a cycle through a dynamic import, a type import and a re-export', () =
 
 it('finds a cycle in the TypeScript SDK', () => {
   const { problems } = check({
-    '../sdk/typescript/src/a.ts': `import { b } from './b.js';`,
-    '../sdk/typescript/src/b.ts': `import type { A } from './a.js';`,
+    '../sdk/typescript/src/a.ts': `import { b } from './b.ts';`,
+    '../sdk/typescript/src/b.ts': `import type { A } from './a.ts';`,
   });
   expect(problems).toEqual([
     'import cycle: sdk/typescript/src/a.ts → sdk/typescript/src/b.ts → sdk/typescript/src/a.ts',
@@ -45,12 +45,12 @@ it('finds a cycle in the TypeScript SDK', () => {
 
 it('enforces the table of ARCHITECTURE.md by resolved path', () => {
   const { problems } = check({
-    'app/a.ts': `import '../cli/dev/system.js'; import '../kms/admit.js';`,
-    'attestation/a.ts': `import '../lib/files/path.js'; import '../lib/encoding/hex.js';`,
-    'guest-agent/a.ts': `import '../kms/admit.js'; import '../http/client/client.js';`,
-    'kms/release/a.ts': `import '../../http/call.js'; import '@connectrpc/connect'; import 'node:crypto'; import '../policy/b.js';`,
-    'kms/handlers/a.ts': `import '../../http/call.js'; import '../policy/b.js'; import '../../onboard/join.js';`,
-    'policy-service/a.ts': `import '../kms/policy/a.js'; import '../kms/keys/keyring.js';`,
+    'app/a.ts': `import '../cli/dev/system.ts'; import '../kms/admit.ts';`,
+    'attestation/a.ts': `import '../lib/files/path.ts'; import '../lib/encoding/hex.ts';`,
+    'guest-agent/a.ts': `import '../kms/admit.ts'; import '../http/client/client.ts';`,
+    'kms/release/a.ts': `import '../../http/call.ts'; import '@connectrpc/connect'; import 'node:crypto'; import '../policy/b.ts';`,
+    'kms/handlers/a.ts': `import '../../http/call.ts'; import '../policy/b.ts'; import '../../onboard/join.ts';`,
+    'policy-service/a.ts': `import '../kms/policy/a.ts'; import '../kms/keys/keyring.ts';`,
     'unlisted/handlers/a.ts': '',
   });
   expect(problems).toEqual([
@@ -69,9 +69,9 @@ it('enforces the table of ARCHITECTURE.md by resolved path', () => {
 
 it("keeps the disk and the paths of a fleet's folder out of the fleet's steps", () => {
   const { problems } = check({
-    'cli/fleet/a.ts': `import 'node:fs/promises'; import '../shared/fleet-folder/disk.js'; import './folder/a.js'; import 'node:util';`,
-    'cli/fleet/folder/a.ts': `import 'node:fs'; import 'node:path'; import '../../shared/fleet-folder/disk.js';`,
-    'cli/fleet/judge/a.ts': `import 'node:fs'; import 'node:path'; import '../../../lib/files/durable-files.js';`,
+    'cli/fleet/a.ts': `import 'node:fs/promises'; import '../shared/fleet-folder/disk.ts'; import './folder/a.ts'; import 'node:util';`,
+    'cli/fleet/folder/a.ts': `import 'node:fs'; import 'node:path'; import '../../shared/fleet-folder/disk.ts';`,
+    'cli/fleet/judge/a.ts': `import 'node:fs'; import 'node:path'; import '../../../lib/files/durable-files.ts';`,
   });
   expect(problems).toEqual([
     'src/cli/fleet/a.ts may not import node:fs/promises (ARCHITECTURE.md)',
@@ -84,13 +84,13 @@ it("keeps the disk and the paths of a fleet's folder out of the fleet's steps", 
 
 it('gives each folder of the commands a row, and lets none import upward', () => {
   const { problems } = check({
-    'cli/agent/a.ts': `import './b.js'; import '../table.js'; import '../relay/a.js'; import '../program.js';`,
-    'cli/dev/a.ts': `import '../fleet/a.js'; import '../shared/project/a.js';`,
-    'cli/policy/a.ts': `import '../shared/development/a.js'; await import('../dev/a.js');`,
-    'cli/program.ts': `import './dev/definition.js'; import './dev/a.js';`,
-    'cli/shared/compose/a.ts': `import '../project/a.js';`,
+    'cli/agent/a.ts': `import './b.ts'; import '../table.ts'; import '../relay/a.ts'; import '../program.ts';`,
+    'cli/dev/a.ts': `import '../fleet/a.ts'; import '../shared/project/a.ts';`,
+    'cli/policy/a.ts': `import '../shared/development/a.ts'; await import('../dev/a.ts');`,
+    'cli/program.ts': `import './dev/definition.ts'; import './dev/a.ts';`,
+    'cli/shared/compose/a.ts': `import '../project/a.ts';`,
     'cli/shared/unlisted/a.ts': '',
-    'cli/table.ts': `import './shared/admin/a.js';`,
+    'cli/table.ts': `import './shared/admin/a.ts';`,
     'cli/unlisted/a.ts': '',
   });
   expect(problems).toEqual([
@@ -107,7 +107,7 @@ it('gives each folder of the commands a row, and lets none import upward', () =>
 
 it('refuses an upward import even if the table allows it', () => {
   const page = PAGE.replace('| `audit` | `shared', '| `audit` | `dev`, `shared');
-  expect(check({ 'cli/audit/a.ts': `import '../dev/a.js';` }, page).problems).toEqual([
+  expect(check({ 'cli/audit/a.ts': `import '../dev/a.ts';` }, page).problems).toEqual([
     'src/cli/audit/a.ts imports src/cli/dev/a.ts, whose row does not come before its own',
   ]);
 });
@@ -115,8 +115,8 @@ it('refuses an upward import even if the table allows it', () => {
 it('gives each folder of the KMS a row, and lets none import upward', () => {
   const { problems } = check({
     'kms/a.ts': '',
-    'kms/epochs/a.ts': `import './b.js'; import '../keys/a.js'; import type { A } from '../admission/a.js';`,
-    'kms/policy/file/a.ts': `import '../a.js'; await import('../../status/a.js');`,
+    'kms/epochs/a.ts': `import './b.ts'; import '../keys/a.ts'; import type { A } from '../admission/a.ts';`,
+    'kms/policy/file/a.ts': `import '../a.ts'; await import('../../status/a.ts');`,
     'kms/unlisted/a.ts': '',
   });
   expect(problems).toEqual([

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
-import { scratch } from '../support/native/addon.js';
+import { scratch } from '../support/native/addon.ts';
 
 it('lets a packed page and a message lead only to packed files', async () => {
   const folder = await scratch();

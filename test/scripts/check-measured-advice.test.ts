@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
-import { temporaryFolder } from '../support/images/small-image.js';
+import { temporaryFolder } from '../support/images/small-image.ts';
 
 function check(files: Record<string, string>) {
   const folder = temporaryFolder();
@@ -18,7 +18,7 @@ function check(files: Record<string, string>) {
 it('finds commands and pages in a KMS, in what it imports and in its pages', () => {
   expect(
     check({
-      'src/kms/a.ts': "import { b } from '../lib/b.js';\nthrow new Error('run `dstack kms status`');",
+      'src/kms/a.ts': "import { b } from '../lib/b.ts';\nthrow new Error('run `dstack kms status`');",
       'src/lib/b.ts': "export const b = 'see docs/api.md';",
       'web/onboard/index.html': '<code>dstack verify</code>',
     }),
@@ -36,7 +36,7 @@ it('lets comments, commands and files that give only types name them', () => {
   expect(
     check({
       'src/kms/a.ts':
-        "import type { B } from '../lib/b.js';\n// dstack kms\n/**\n * docs/api.md\n */\n'upstream dstack 0.6';",
+        "import type { B } from '../lib/b.ts';\n// dstack kms\n/**\n * docs/api.md\n */\n'upstream dstack 0.6';",
       'src/lib/b.ts': "'dstack verify';",
       'src/cli/c.ts': "'dstack verify';",
     }),

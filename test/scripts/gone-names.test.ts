@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { namesInChangelog, withoutStep } from '../../scripts/compat/gone-names.js';
+import { namesInChangelog, withoutStep } from '../../scripts/compat/gone-names.ts';
 
 const CHANGELOG = `# Changelog
 

@@ -1,7 +1,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { compareWithReasons, readReasons } from '../../scripts/mutation/reasons.js';
-import { KEY_AREAS, SCORED_AREAS } from '../../scripts/mutation/scope.js';
+import { compareWithReasons, readReasons } from '../../scripts/mutation/reasons.ts';
+import { KEY_AREAS, SCORED_AREAS } from '../../scripts/mutation/scope.ts';
 
 it('a survivor without a reason is found, and so is a reason without a survivor', () => {
   const reasons = readReasons('a.ts\n  Why,\n  in two lines.\n    one\n    two\n\nb.ts\n  Why.\n    three\n', 'file');

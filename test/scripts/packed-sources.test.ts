@@ -4,8 +4,8 @@ import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
 
 const run = promisify(execFile);
 

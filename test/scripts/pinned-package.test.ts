@@ -8,8 +8,8 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
-import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
+import { scratch } from '../support/native/addon.ts';
+import { root } from '../support/packed-package.ts';
 
 const PROGRAM = `const folder = require(process.argv[1]).pinnedPackage(JSON.parse(process.argv[2]));
   require(folder + '/package.json').description`;

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
-import { LONG_FILES, waitingFiles } from '../support/long-files.js';
-import { isSampled, sampleOf } from '../support/sample.js';
+import { LONG_FILES, waitingFiles } from '../support/long-files.ts';
+import { isSampled, sampleOf } from '../support/sample.ts';
 
 const CASES = Array.from({ length: 20 }, (_, index) => index);
 const choices = (seed: string) => {

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { sdkVersionProblems } from '../../scripts/compat/sdk-versions.js';
+import { sdkVersionProblems } from '../../scripts/compat/sdk-versions.ts';
 
 const PYTHON = 'sdk/python/pyproject.toml';
 const RUST = 'sdk/rust/Cargo.toml';

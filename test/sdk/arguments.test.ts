@@ -1,12 +1,12 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { DerivedKey, DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { NO_SOURCES } from '../../src/attestation/sources.js';
-import { runProgramCommand } from '../../src/cli/run/definition.js';
-import { DstackKms } from '../../src/client/index.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { agentDirectory, startAgent } from '../support/running-agent.js';
-import { wrongTypes } from '../support/wrong-types.js';
+import { DerivedKey, DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.ts';
+import { NO_SOURCES } from '../../src/attestation/sources.ts';
+import { runProgramCommand } from '../../src/cli/run/definition.ts';
+import { DstackKms } from '../../src/client/index.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { agentDirectory, startAgent } from '../support/running-agent.ts';
+import { wrongTypes } from '../support/wrong-types.ts';
 
 function warnings(): () => string[] {
   const spy = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);

@@ -1,11 +1,11 @@
 // Many calls at once, in each SDK. The blocking ones have 2,000 threads.
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { agentDirectory, startAgent } from '../support/running-agent.js';
-import { AT_ONCE, callSdk, type SdkCall, SDKS } from '../support/sdk/three-sdks.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { agentDirectory, startAgent } from '../support/running-agent.ts';
+import { AT_ONCE, callSdk, type SdkCall, SDKS } from '../support/sdk/three-sdks.ts';
 
 const KEY = JSON.stringify({ key: '66'.repeat(32), signature_chain: [] });
 

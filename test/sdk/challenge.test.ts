@@ -1,17 +1,17 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { judgeEvidence, recordedSources } from '../../src/attestation/index.js';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { PLATFORMS, startMachine } from '../support/cli/machines.js';
-import * as development from '../support/development-kms.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { portOf } from '../support/recorded-kms.js';
-import { agentDirectory, call, startAgent } from '../support/running-agent.js';
-import { createRootedKms } from '../support/kms/first-root.js';
-import { oneCheck } from '../support/verifier/one-check.js';
+import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.ts';
+import { judgeEvidence, recordedSources } from '../../src/attestation/index.ts';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { PLATFORMS, startMachine } from '../support/cli/machines.ts';
+import * as development from '../support/development-kms.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { portOf } from '../support/recorded-kms.ts';
+import { agentDirectory, call, startAgent } from '../support/running-agent.ts';
+import { createRootedKms } from '../support/kms/first-root.ts';
+import { oneCheck } from '../support/verifier/one-check.ts';
 
 describe.each(PLATFORMS)('on %s', (platform) => {
   it("the library accepts the SDK's and the agent's answer for their challenge only", async () => {

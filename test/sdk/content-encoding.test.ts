@@ -5,8 +5,8 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { brotliCompressSync, constants, deflateRawSync, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
 import { expect, it, onTestFinished } from 'vitest';
-import { application, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
-import { listen, until } from '../support/sdk/tls-protocols.js';
+import { application, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.ts';
+import { listen, until } from '../support/sdk/tls-protocols.ts';
 
 const TEXT = Array.from({ length: 50_000 }, (_, index) => index).join();
 const ENCODERS = [

@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { bytes, hex } from '../support/agent-fixture.js';
-import { startAgent } from '../support/running-agent.js';
+import { DstackClientV1 } from '../../sdk/typescript/src/index.ts';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { bytes, hex } from '../support/agent-fixture.ts';
+import { startAgent } from '../support/running-agent.ts';
 
 async function connect(): Promise<DstackClientV1> {
   return new DstackClientV1((await startAgent()).directory.dstackSock);

@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { DerivedKey, DstackClient } from '../../sdk/typescript/src/index.js';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { fixtureKeys, hex } from '../support/agent-fixture.js';
-import { startAgent } from '../support/running-agent.js';
+import { DerivedKey, DstackClient } from '../../sdk/typescript/src/index.ts';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { fixtureKeys, hex } from '../support/agent-fixture.ts';
+import { startAgent } from '../support/running-agent.ts';
 
 async function connect(): Promise<DstackClient> {
   return new DstackClient((await startAgent()).directory.dstackSock);

@@ -7,9 +7,9 @@ import { dirname, join } from 'node:path';
 import { createServer } from 'node:tls';
 import * as fc from 'fast-check';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
-import { certificateKey } from '../../sdk/typescript/src/certificate-key.js';
-import { startMachine, verify } from '../support/cli/machines.js';
-import { requireProgram } from '../support/require-program.js';
+import { certificateKey } from '../../sdk/typescript/src/certificate-key.ts';
+import { startMachine, verify } from '../support/cli/machines.ts';
+import { requireProgram } from '../support/require-program.ts';
 import {
   ENDPOINT_SDKS,
   type EndpointSdk,
@@ -17,10 +17,10 @@ import {
   startEndpoint,
   startHeldAgent,
   statementIn,
-} from '../support/sdk/endpoints.js';
-import { scratchFolder } from '../support/sdk/svid-agent.js';
-import { rustProgram } from '../support/sdk/three-sdks.js';
-import { until } from '../support/sdk/tls-protocols.js';
+} from '../support/sdk/endpoints.ts';
+import { scratchFolder } from '../support/sdk/svid-agent.ts';
+import { rustProgram } from '../support/sdk/three-sdks.ts';
+import { until } from '../support/sdk/tls-protocols.ts';
 
 interface Certified {
   /** The private key, and then the certificate. */

@@ -7,15 +7,15 @@ import { type AddressInfo, connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { SiteKeys } from '../../sdk/typescript/src/site-keys.js';
-import { takePlace } from '../../sdk/typescript/src/site-places.js';
-import { siteStatement } from '../../sdk/typescript/src/site-statement.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { type EndpointReply, newSiteChallenge, startHeldAgent, statementIn } from '../support/sdk/endpoints.js';
-import { scratchFolder } from '../support/sdk/svid-agent.js';
-import { until } from '../support/sdk/tls-protocols.js';
-import { identityOf } from '../support/verifier/sites.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { SiteKeys } from '../../sdk/typescript/src/site-keys.ts';
+import { takePlace } from '../../sdk/typescript/src/site-places.ts';
+import { siteStatement } from '../../sdk/typescript/src/site-statement.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { type EndpointReply, newSiteChallenge, startHeldAgent, statementIn } from '../support/sdk/endpoints.ts';
+import { scratchFolder } from '../support/sdk/svid-agent.ts';
+import { until } from '../support/sdk/tls-protocols.ts';
+import { identityOf } from '../support/verifier/sites.ts';
 
 const VECTORS = JSON.parse(readFileSync(new URL('../vectors/site-statement.json', import.meta.url), 'utf8')) as {
   keys: string[];

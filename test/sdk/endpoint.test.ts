@@ -1,16 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { judgeEvidence } from '../../src/attestation/index.js';
-import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { bytes } from '../support/agent-fixture.js';
-import { cleanups } from '../support/cleanups.js';
-import { libraryOptions, startMachine, verify } from '../support/cli/machines.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { RunningApplication } from '../support/kms/running-application.js';
-import { agentDirectory, startAgent } from '../support/running-agent.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.ts';
+import { judgeEvidence } from '../../src/attestation/index.ts';
+import { decodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { bytes } from '../support/agent-fixture.ts';
+import { cleanups } from '../support/cleanups.ts';
+import { libraryOptions, startMachine, verify } from '../support/cli/machines.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { RunningApplication } from '../support/kms/running-application.ts';
+import { agentDirectory, startAgent } from '../support/running-agent.ts';
 import {
   ENDPOINT_SDKS,
   type EndpointReply,
@@ -18,9 +18,9 @@ import {
   startEndpoint,
   startHeldAgent,
   statementIn,
-} from '../support/sdk/endpoints.js';
-import { until } from '../support/sdk/tls-protocols.js';
-import { oneCheck } from '../support/verifier/one-check.js';
+} from '../support/sdk/endpoints.ts';
+import { until } from '../support/sdk/tls-protocols.ts';
+import { oneCheck } from '../support/verifier/one-check.ts';
 
 const HEADERS = {
   'access-control-allow-origin': '*',

@@ -3,10 +3,10 @@ import { createServer, type RequestListener } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { explainFailure } from '../../sdk/typescript/src/agent-address.js';
-import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { cleanups } from '../support/cleanups.js';
-import { OTHER_PROTOCOL } from '../support/http/other-protocol.js';
+import { explainFailure } from '../../sdk/typescript/src/agent-address.ts';
+import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.ts';
+import { cleanups } from '../support/cleanups.ts';
+import { OTHER_PROTOCOL } from '../support/http/other-protocol.ts';
 
 const KEY = { key: '66'.repeat(32), signature_chain: ['22'.repeat(65), ''] };
 

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { requireProgram } from '../support/require-program.js';
-import { startAgent } from '../support/running-agent.js';
-import { scratchFolder } from '../support/sdk/svid-agent.js';
-import { callSdk, type SdkCall, SDKS } from '../support/sdk/three-sdks.js';
+import { DstackClient } from '../../sdk/typescript/src/index.ts';
+import { requireProgram } from '../support/require-program.ts';
+import { startAgent } from '../support/running-agent.ts';
+import { scratchFolder } from '../support/sdk/svid-agent.ts';
+import { callSdk, type SdkCall, SDKS } from '../support/sdk/three-sdks.ts';
 
 /** Each name has its own key, so a test sees whose answer a call has got. */
 const keyOf = (name: string): string => Buffer.from(name.padEnd(32)).toString('hex');

@@ -1,8 +1,8 @@
 // Every argument that selects a secret, in every way in which it can be absent (docs/reference/sdk-secrets.md).
 import { expect, it, vi } from 'vitest';
-import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { askKey } from '../../src/cli/agent-client/ask-key.js';
-import { startAgent } from '../support/running-agent.js';
+import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.ts';
+import { askKey } from '../../src/cli/agent-client/ask-key.ts';
+import { startAgent } from '../support/running-agent.ts';
 
 const [UNDEFINED, NULL] = [undefined as never, null as never];
 type Call = (client: DstackClient, v1: DstackClientV1) => Promise<unknown>;

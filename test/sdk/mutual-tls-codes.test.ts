@@ -15,10 +15,10 @@ import {
   createGrpcWebTransport,
 } from '@connectrpc/connect-node';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { MutualTls } from '../../sdk/typescript/src/index.js';
-import { application, CA, newCa, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.js';
-import { listen, PROTOCOLS, serve, until } from '../support/sdk/tls-protocols.js';
+import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { MutualTls } from '../../sdk/typescript/src/index.ts';
+import { application, CA, newCa, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.ts';
+import { listen, PROTOCOLS, serve, until } from '../support/sdk/tls-protocols.ts';
 
 interface Place {
   readonly baseUrl: string;

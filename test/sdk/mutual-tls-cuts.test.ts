@@ -6,8 +6,8 @@ import { createServer } from 'node:tls';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { expect, it } from 'vitest';
-import { newSvid, PAYMENTS, scratchFolder, serveOnSocket, SvidAgent } from '../support/sdk/svid-agent.js';
-import { listen } from '../support/sdk/tls-protocols.js';
+import { newSvid, PAYMENTS, scratchFolder, serveOnSocket, SvidAgent } from '../support/sdk/svid-agent.ts';
+import { listen } from '../support/sdk/tls-protocols.ts';
 
 async function run(scenario: string, lifetime = 3600, env = {}): Promise<[string, unknown][]> {
   const outfile = join(scratchFolder(), 'scenarios.mjs');

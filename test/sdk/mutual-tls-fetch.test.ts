@@ -5,9 +5,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Server, TLSSocket } from 'node:tls';
 import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { failuresAcrossRenewals, FAKED, leaveTheDomain, serialOf } from '../support/sdk/renewals.js';
-import { type Application, application, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.js';
-import { HTTPS, listen, serve, until } from '../support/sdk/tls-protocols.js';
+import { failuresAcrossRenewals, FAKED, leaveTheDomain, serialOf } from '../support/sdk/renewals.ts';
+import { type Application, application, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.ts';
+import { HTTPS, listen, serve, until } from '../support/sdk/tls-protocols.ts';
 
 interface Pair {
   readonly payments: Application;

@@ -4,11 +4,11 @@ import { createServer as createTlsServer, type Server as TlsServer, type TLSSock
 import { promisify } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import type { MutualTls } from '../../sdk/typescript/src/index.js';
-import { cleanups } from '../support/cleanups.js';
-import { failuresAcrossRenewals, FAKED, leaveTheDomain, serialOf } from '../support/sdk/renewals.js';
-import { application, newSvid, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.js';
-import { listen, until } from '../support/sdk/tls-protocols.js';
+import type { MutualTls } from '../../sdk/typescript/src/index.ts';
+import { cleanups } from '../support/cleanups.ts';
+import { failuresAcrossRenewals, FAKED, leaveTheDomain, serialOf } from '../support/sdk/renewals.ts';
+import { application, newSvid, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.ts';
+import { listen, until } from '../support/sdk/tls-protocols.ts';
 
 const encode = (text: string): Buffer => Buffer.from(text);
 const ASK: grpc.MethodDefinition<string, string> = {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { expect, it } from 'vitest';
-import { newSvid, PAYMENTS, scratchFolder, serveOnSocket, STRANGER, SvidAgent } from '../support/sdk/svid-agent.js';
+import { newSvid, PAYMENTS, scratchFolder, serveOnSocket, STRANGER, SvidAgent } from '../support/sdk/svid-agent.ts';
 
 const UNAVAILABLE = 14;
 

@@ -7,8 +7,8 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import { connect, createServer, type TLSSocket } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { application, newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
-import { listen } from '../support/sdk/tls-protocols.js';
+import { application, newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.ts';
+import { listen } from '../support/sdk/tls-protocols.ts';
 
 const HOST = '127.0.0.1';
 const withoutSdk = () => ({ ...newSvid(ORDERS).pem, checkServerIdentity: () => undefined });

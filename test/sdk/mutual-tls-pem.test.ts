@@ -9,12 +9,12 @@ import pg from 'pg';
 import { Sequelize } from 'sequelize';
 import * as undici from 'undici';
 import { afterEach, describe, expect, it, onTestFinished, type TestContext, vi } from 'vitest';
-import type { PostgresServer } from '../../bench/postgres-server.js';
-import type { MutualTls, Pem } from '../../sdk/typescript/src/index.js';
-import { postgres } from '../support/postgres.js';
-import { failuresAcrossRenewals, FAKED, renew, serialOf } from '../support/sdk/renewals.js';
-import { application, CA, newCa, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.js';
-import { get, HTTPS, serve, until } from '../support/sdk/tls-protocols.js';
+import type { PostgresServer } from '../../bench/postgres-server.ts';
+import type { MutualTls, Pem } from '../../sdk/typescript/src/index.ts';
+import { postgres } from '../support/postgres.ts';
+import { failuresAcrossRenewals, FAKED, renew, serialOf } from '../support/sdk/renewals.ts';
+import { application, CA, newCa, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.ts';
+import { get, HTTPS, serve, until } from '../support/sdk/tls-protocols.ts';
 
 /** A PostgreSQL server with the certificates of `tls`, which admits the application ORDERS as the user `postgres`. */
 async function database(context: TestContext, tls: MutualTls): Promise<PostgresServer> {

@@ -8,10 +8,10 @@ import * as nodeTls from 'node:tls';
 import { createClient } from '@connectrpc/connect';
 import { connectNodeAdapter, createConnectTransport } from '@connectrpc/connect-node';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { cleanups } from '../support/cleanups.js';
-import { type Application, application, CA, newCa, newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
-import { get, HTTP2, HTTPS, listen, PROTOCOLS, serve, TLS, until } from '../support/sdk/tls-protocols.js';
+import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { cleanups } from '../support/cleanups.ts';
+import { type Application, application, CA, newCa, newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.ts';
+import { get, HTTP2, HTTPS, listen, PROTOCOLS, serve, TLS, until } from '../support/sdk/tls-protocols.ts';
 
 const MINUTE = 60_000;
 const DAY = { lifetime: 86_400 };

@@ -8,9 +8,9 @@ import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import * as nodeTls from 'node:tls';
 import * as grpc from '@grpc/grpc-js';
 import { describe, expect, it } from 'vitest';
-import { cleanups } from '../support/cleanups.js';
-import { application, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
-import { HTTP2, HTTPS, listen, serve, TLS, until } from '../support/sdk/tls-protocols.js';
+import { cleanups } from '../support/cleanups.ts';
+import { application, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.ts';
+import { HTTP2, HTTPS, listen, serve, TLS, until } from '../support/sdk/tls-protocols.ts';
 
 const LONG = { timeoutMs: 50_000 };
 

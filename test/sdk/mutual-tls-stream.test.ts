@@ -5,9 +5,9 @@ import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
-import { DstackError, mutualTls, type MutualTlsOptions } from '../../sdk/typescript/src/index.js';
-import { readStream } from '../../sdk/typescript/src/workload-api.js';
-import { startAgent } from '../support/running-agent.js';
+import { DstackError, mutualTls, type MutualTlsOptions } from '../../sdk/typescript/src/index.ts';
+import { readStream } from '../../sdk/typescript/src/workload-api.ts';
+import { startAgent } from '../support/running-agent.ts';
 import {
   CA,
   frame,
@@ -18,8 +18,8 @@ import {
   serveOnSocket,
   spiffeIdOf,
   SvidAgent,
-} from '../support/sdk/svid-agent.js';
-import { until } from '../support/sdk/tls-protocols.js';
+} from '../support/sdk/svid-agent.ts';
+import { until } from '../support/sdk/tls-protocols.ts';
 
 const { fields } = newSvid(PAYMENTS);
 const withFields = (change: object): Buffer => frame({ svids: [{ ...fields, ...change }] });

@@ -11,8 +11,8 @@ import { text } from 'node:stream/consumers';
 import * as nodeTls from 'node:tls';
 import { inspect, promisify } from 'node:util';
 import { describe, expect, it, vi } from 'vitest';
-import { mutualTls } from '../../sdk/typescript/src/index.js';
-import { cleanups } from '../support/cleanups.js';
+import { mutualTls } from '../../sdk/typescript/src/index.ts';
+import { cleanups } from '../support/cleanups.ts';
 import {
   application,
   CA,
@@ -27,8 +27,8 @@ import {
   STRANGER,
   SvidAgent,
   type TestSvid,
-} from '../support/sdk/svid-agent.js';
-import { get, HTTP2, HTTPS, listen, PROTOCOLS, serve, TLS, until } from '../support/sdk/tls-protocols.js';
+} from '../support/sdk/svid-agent.ts';
+import { get, HTTP2, HTTPS, listen, PROTOCOLS, serve, TLS, until } from '../support/sdk/tls-protocols.ts';
 
 const TRUSTING = { rejectUnauthorized: false, agent: false } as const;
 

@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type * as Sdk from '../../sdk/typescript/src/index.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { agentDirectory, startAgent } from '../support/running-agent.js';
-import { loadInOtherRealm } from '../support/sdk/other-realm.js';
+import type * as Sdk from '../../sdk/typescript/src/index.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { agentDirectory, startAgent } from '../support/running-agent.ts';
+import { loadInOtherRealm } from '../support/sdk/other-realm.ts';
 
 const { DstackClient } = await loadInOtherRealm<typeof Sdk>('sdk/typescript/src/index.ts');
 

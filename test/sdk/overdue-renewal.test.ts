@@ -1,9 +1,9 @@
 // The SDK reports an overdue renewal to `onError` before the certificate expires.
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { type DstackError, mutualTls } from '../../sdk/typescript/src/index.js';
-import { IdentityFleet } from '../support/identity-fleet.js';
-import { application, frame, newSvid, PAYMENTS, serveOnSocket } from '../support/sdk/svid-agent.js';
-import { until } from '../support/sdk/tls-protocols.js';
+import { type DstackError, mutualTls } from '../../sdk/typescript/src/index.ts';
+import { IdentityFleet } from '../support/identity-fleet.ts';
+import { application, frame, newSvid, PAYMENTS, serveOnSocket } from '../support/sdk/svid-agent.ts';
+import { until } from '../support/sdk/tls-protocols.ts';
 
 const MINUTE = 60_000;
 

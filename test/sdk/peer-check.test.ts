@@ -1,8 +1,8 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { checkPeer } from '../../sdk/typescript/src/peer-check.js';
-import { readSvid } from '../../sdk/typescript/src/svid.js';
-import { newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
+import { checkPeer } from '../../sdk/typescript/src/peer-check.ts';
+import { readSvid } from '../../sdk/typescript/src/svid.ts';
+import { newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.ts';
 
 it('refuses a certificate that names our CA but lacks its signature, whatever TLS has accepted', () => {
   const own = readSvid({ svids: [newSvid(PAYMENTS).fields] });

@@ -2,8 +2,8 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
-import { requireProgram } from '../support/require-program.js';
-import { startAgent } from '../support/running-agent.js';
+import { requireProgram } from '../support/require-program.ts';
+import { startAgent } from '../support/running-agent.ts';
 
 const CASES = ['test_missing_values', 'test_secrets', 'test_async_client', 'test_endpoint', 'test_kept_connections'];
 

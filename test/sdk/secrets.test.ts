@@ -1,10 +1,10 @@
 import { createPrivateKey, randomUUID } from 'node:crypto';
 import { inspect } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
-import { DerivedKey, DstackClient, DstackClientV1, legacyText, TlsKey, Token } from '../../sdk/typescript/src/index.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { startAgent } from '../support/running-agent.js';
-import { expectConcealed } from '../support/secret-conversions.js';
+import { DerivedKey, DstackClient, DstackClientV1, legacyText, TlsKey, Token } from '../../sdk/typescript/src/index.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { startAgent } from '../support/running-agent.ts';
+import { expectConcealed } from '../support/secret-conversions.ts';
 
 it('turns no secret into text, and logs none', async () => {
   const socket = (await startAgent()).directory.dstackSock;

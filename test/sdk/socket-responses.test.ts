@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
-import { post } from '../../sdk/typescript/src/agent-request.js';
-import { scratchFolder } from '../support/sdk/svid-agent.js';
+import { post } from '../../sdk/typescript/src/agent-request.ts';
+import { scratchFolder } from '../support/sdk/svid-agent.ts';
 
 const KEPT = 'HTTP/1.0 200 OK\r\nConnection: keep-alive\r\n';
 const RUNS = { seed: 106, numRuns: 200 };

@@ -1,15 +1,15 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { listenUnix } from '../../src/http/listen/unix.js';
-import { PLATFORMS, startMachine } from '../support/cli/machines.js';
-import { FOUR_ERRORS } from '../support/four-errors.js';
-import { handlerOf } from '../support/http/fixture.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { IdentityFleet } from '../support/identity-fleet.js';
-import { agentDirectory } from '../support/running-agent.js';
-import { sampleOf } from '../support/sample.js';
-import { MALFORMED_ANSWERS, serveRow } from '../support/sdk/malformed-answers.js';
-import { callSdk, getKeyThrough, SDKS } from '../support/sdk/three-sdks.js';
+import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.ts';
+import { listenUnix } from '../../src/http/listen/unix.ts';
+import { PLATFORMS, startMachine } from '../support/cli/machines.ts';
+import { FOUR_ERRORS } from '../support/four-errors.ts';
+import { handlerOf } from '../support/http/fixture.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { IdentityFleet } from '../support/identity-fleet.ts';
+import { agentDirectory } from '../support/running-agent.ts';
+import { sampleOf } from '../support/sample.ts';
+import { MALFORMED_ANSWERS, serveRow } from '../support/sdk/malformed-answers.ts';
+import { callSdk, getKeyThrough, SDKS } from '../support/sdk/three-sdks.ts';
 
 it('the table has a good and a malformed answer for every call', () => {
   const methods = (Client: { prototype: object }): string[] => Object.getOwnPropertyNames(Client.prototype);

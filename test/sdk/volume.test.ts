@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
-import { requireProgram } from '../support/require-program.js';
-import { ENDPOINT_SDKS, newSiteChallenge, startEndpoint } from '../support/sdk/endpoints.js';
-import { newSvid, PAYMENTS, scratchFolder, spiffeIdOf, SvidAgent } from '../support/sdk/svid-agent.js';
-import { callSdk, SDKS } from '../support/sdk/three-sdks.js';
+import { requireProgram } from '../support/require-program.ts';
+import { ENDPOINT_SDKS, newSiteChallenge, startEndpoint } from '../support/sdk/endpoints.ts';
+import { newSvid, PAYMENTS, scratchFolder, spiffeIdOf, SvidAgent } from '../support/sdk/svid-agent.ts';
+import { callSdk, SDKS } from '../support/sdk/three-sdks.ts';
 
 const KEY = '66'.repeat(32);
 const GET_KEY = { socket: '', call: 'getKey', arguments: ['a'] };

@@ -2,9 +2,9 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
-import { assertNoTeeDevice, TEE_DEVICE_PATHS } from '../../src/simulator/refuse-real-tee.js';
-import { thrownBy } from '../support/bytes.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.ts';
+import { assertNoTeeDevice, TEE_DEVICE_PATHS } from '../../src/simulator/refuse-real-tee.ts';
+import { thrownBy } from '../support/bytes.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'tee-'));
 afterAll(() => rmSync(dir, { recursive: true }));

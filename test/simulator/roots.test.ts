@@ -3,9 +3,9 @@ import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { developmentBanner } from '../../src/simulator/banner.js';
-import { developmentRootFiles, developmentRoots, writeDevelopmentRoots } from '../../src/simulator/roots.js';
-import { otherSeed, seed } from '../support/simulator/development.js';
+import { developmentBanner } from '../../src/simulator/banner.ts';
+import { developmentRootFiles, developmentRoots, writeDevelopmentRoots } from '../../src/simulator/roots.ts';
+import { otherSeed, seed } from '../support/simulator/development.ts';
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 const roots = developmentRoots(seed);

@@ -1,7 +1,7 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { p256, p384 } from '@noble/curves/nist.js';
 import { describe, expect, it } from 'vitest';
-import { seededBytes, seededKey } from '../../src/simulator/seeded-keys.js';
+import { seededBytes, seededKey } from '../../src/simulator/seeded-keys.ts';
 
 const seed = new Uint8Array(32).fill(7);
 const other = new Uint8Array(32).fill(8);

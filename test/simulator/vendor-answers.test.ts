@@ -1,21 +1,21 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createCollateralSources, type CollateralSources } from '../../src/app/collateral-sources.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import type { Attestation } from '../../src/attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.js';
-import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
-import { verifyAttestation } from '../../src/attestation/evidence/verify.js';
-import { parseRecording, recordingJson, targetOf } from '../../src/attestation/recording.js';
-import type { TrustRoots } from '../../src/attestation/trust-roots.js';
-import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../src/simulator/gcp/gcp-tdx-platform.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentSnp } from '../../src/simulator/snp/snp-platform.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { type FakeServer, startFakeServer } from '../support/http-fake.js';
-import { app, clock, imageHash, NOW, reportData, seed } from '../support/simulator/development.js';
+import { createCollateralSources, type CollateralSources } from '../../src/app/collateral-sources.ts';
+import { SILENT } from '../../src/lib/log/log.ts';
+import type { Attestation } from '../../src/attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.ts';
+import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.ts';
+import { verifyAttestation } from '../../src/attestation/evidence/verify.ts';
+import { parseRecording, recordingJson, targetOf } from '../../src/attestation/recording.ts';
+import type { TrustRoots } from '../../src/attestation/trust-roots.ts';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.ts';
+import { createDevelopmentGcpTdx } from '../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { createDevelopmentSnp } from '../../src/simulator/snp/snp-platform.ts';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { type FakeServer, startFakeServer } from '../support/http-fake.ts';
+import { app, clock, imageHash, NOW, reportData, seed } from '../support/simulator/development.ts';
 
 /** One server that imitates those of Intel, Google and AMD. */
 let vendors: FakeServer;

@@ -1,9 +1,9 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type AgentConfig, parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
-import { mergeDocuments } from '../../src/lib/config/merge.js';
-import { fixtureFile } from './agent-fixture.js';
+import { type AgentConfig, parseAgentConfig } from '../../src/guest-agent/config/agent-config.ts';
+import { mergeDocuments } from '../../src/lib/config/merge.ts';
+import { fixtureFile } from './agent-fixture.ts';
 
 /** A directory with all files an agent on the development platform reads, and its sockets. */
 export interface AgentDirectory {

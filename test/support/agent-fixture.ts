@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import { parseAppKeys, type AppKeys } from '../../src/client/app-keys.js';
-import { createFixtureEvidence, type FixtureEvidence } from '../../src/simulator/fixture-platform.js';
+import { parseAppKeys, type AppKeys } from '../../src/client/app-keys.ts';
+import { createFixtureEvidence, type FixtureEvidence } from '../../src/simulator/fixture-platform.ts';
 
 /** The input files of `dstack simulator`. */
 export const FIXTURE_DIR = new URL('../../fixtures/simulator/', import.meta.url);

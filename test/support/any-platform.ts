@@ -1,13 +1,13 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.js';
-import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
-import { createMachine, type MachineName } from '../../src/simulator/machines.js';
-import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
-import { snpLaunchDigest } from '../../src/simulator/snp/snp-machine.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
-import { clock, IMAGE, launchMeasurements, SEED, type TestApp, type Workspace } from './development-kms.js';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.ts';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.ts';
+import { createMachine, type MachineName } from '../../src/simulator/machines.ts';
+import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.ts';
+import { snpLaunchDigest } from '../../src/simulator/snp/snp-machine.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.ts';
+import { clock, IMAGE, launchMeasurements, SEED, type TestApp, type Workspace } from './development-kms.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const gcpImage = developmentGcpImage(IMAGE);

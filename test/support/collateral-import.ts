@@ -1,5 +1,5 @@
 import { mkdirSync } from 'node:fs';
-import { runCollateralImport } from '../../src/cli/collateral/import.js';
+import { runCollateralImport } from '../../src/cli/collateral/import.ts';
 
 /** `dstack collateral import`, into a folder that its service has created. */
 export const importIntoCache: typeof runCollateralImport = (options, io) => {

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import type { Log } from '../../src/lib/log/log.js';
-import { startRelay } from '../../src/cli/relay/relay.js';
-import { openTunnels } from '../../src/http/client/tunnel.js';
+import type { Log } from '../../src/lib/log/log.ts';
+import { startRelay } from '../../src/cli/relay/relay.ts';
+import { openTunnels } from '../../src/http/client/tunnel.ts';
 
 export interface TestRelay {
   /** Of its unix socket. */

@@ -2,31 +2,31 @@ import { createHash, randomBytes } from 'node:crypto';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { createKmsApp } from '../../src/app/kms/kms.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../../src/attestation/wire/strip.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { makeProof, type ProofKey } from '../../src/lib/crypto/key-proof.js';
-import { randomP256Key } from '../../src/lib/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../src/lib/crypto/report-data.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
-import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.js';
-import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.js';
-import { developmentBoot } from '../../src/simulator/tdx/tdx-boot-log.js';
+import type { createKmsApp } from '../../src/app/kms/kms.ts';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../../src/attestation/wire/strip.ts';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.ts';
+import { makeProof, type ProofKey } from '../../src/lib/crypto/key-proof.ts';
+import { randomP256Key } from '../../src/lib/crypto/p256.ts';
+import { p256KeyFromPem, p256KeyToPem } from '../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../src/lib/crypto/report-data.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.ts';
+import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.ts';
+import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.ts';
+import { developmentBoot } from '../../src/simulator/tdx/tdx-boot-log.ts';
 import {
   createDevelopmentTdx,
   type DevelopmentTdx,
   type DevelopmentTdxOptions,
-} from '../../src/simulator/tdx/tdx-platform.js';
-import { recordingJson } from '../../src/attestation/recording.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../src/lib/x509/pem.js';
-import { issueRaClient } from '../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../src/lib/x509/validity.js';
-import { type ClientIdentity, TlsClient } from './tls-client.js';
+} from '../../src/simulator/tdx/tdx-platform.ts';
+import { recordingJson } from '../../src/attestation/recording.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../src/lib/x509/pem.ts';
+import { issueRaClient } from '../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../src/lib/x509/validity.ts';
+import { type ClientIdentity, TlsClient } from './tls-client.ts';
 
 /** Unix seconds. TLS checks certificates at the machine's time; evidence is checked at this one. */
 /** Well behind the real clock, so that a test which confuses the two fails always, and not only late in a slow run. */

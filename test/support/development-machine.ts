@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { parse, stringify } from 'smol-toml';
-import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.js';
-import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
-import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.ts';
+import { MACHINE_KINDS } from '../../src/cli/dev/platforms.ts';
+import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 /** A machine of the development platform for a KMS that a test configures itself. */
 export interface DevelopmentMachine {

@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { expect, onTestFinished } from 'vitest';
-import { type RunningService, startService } from './bin/service.js';
-import { createMachine } from './development-machine.js';
-import { post } from './kms/onboard-client.js';
-import { type Reader } from './page.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { TlsClient } from './tls-client.js';
+import { type RunningService, startService } from './bin/service.ts';
+import { createMachine } from './development-machine.ts';
+import { post } from './kms/onboard-client.ts';
+import { type Reader } from './page.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { TlsClient } from './tls-client.ts';
 
 export interface DocumentedFleet extends Required<Pick<Reader, 'folder' | 'own'>> {
   /** The KMS that has the keys when the page begins. */

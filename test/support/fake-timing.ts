@@ -1,4 +1,4 @@
-import type { Timing } from '../../src/lib/async/timing.js';
+import type { Timing } from '../../src/lib/async/timing.ts';
 
 export interface FakeTiming extends Timing {
   /** Milliseconds; changed by tests and by sleeping. */

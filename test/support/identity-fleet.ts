@@ -1,11 +1,11 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
-import { createAgentDirectory } from './agent-directory.js';
-import { IMAGE, SEED, type TestApp, testApp } from './development-kms.js';
-import { Replica, STANDALONE } from './kms/replica.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.ts';
+import { createAgentDirectory } from './agent-directory.ts';
+import { IMAGE, SEED, type TestApp, testApp } from './development-kms.ts';
+import { Replica, STANDALONE } from './kms/replica.ts';
 
 export interface FleetMember {
   readonly app: TestApp;

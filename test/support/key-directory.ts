@@ -1,6 +1,6 @@
-import type { KeyStore, StoredKeySet } from '../../src/kms/keys/key-store.js';
-import { loadNative } from '../../src/native/loader.js';
-import { createDiskKeyStore, type DiskKeyStoreOptions } from '../../src/kms/store/disk-key-store.js';
+import type { KeyStore, StoredKeySet } from '../../src/kms/keys/key-store.ts';
+import { loadNative } from '../../src/native/loader.ts';
+import { createDiskKeyStore, type DiskKeyStoreOptions } from '../../src/kms/store/disk-key-store.ts';
 
 /** Opens the key directory like a KMS process, but without waiting for others. */
 export function keyDirectory(directory: string, options: Partial<DiskKeyStoreOptions> = {}): KeyStore {

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { DSTACK as PROGRAM } from './bin/command.js';
+import { DSTACK as PROGRAM } from './bin/command.ts';
 
 /** This Node and the compiled program. */
 export const DSTACK = [process.execPath, PROGRAM];

@@ -1,4 +1,4 @@
-import { fill, hex } from './bytes.js';
+import { fill, hex } from './bytes.ts';
 
 /** Key material of spec/key-release.md section 8; test keys. */
 export const KMS = {

@@ -1,6 +1,6 @@
 // Test files that take more than about 20 s of a core. They take turns in samples, or CI would need an hour and a half.
 // Each list has the longest first, so that the turns are equally long. The KMS's own tests never wait for a turn.
-import { isInTurn } from './sample.js';
+import { isInTurn } from './sample.ts';
 
 const SLOW = [
   'cli/fleet/chain-sequences',

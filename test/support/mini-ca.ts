@@ -2,7 +2,7 @@
 import { constants, createHash, createPrivateKey, createPublicKey, type KeyObject, sign } from 'node:crypto';
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
 import * as asn1 from '@peculiar/asn1-x509';
-import { bitString, contextConstructed, integer, nothing, octetString, oid, sequence } from './der.js';
+import { bitString, contextConstructed, integer, nothing, octetString, oid, sequence } from './der.ts';
 
 /** A key pair that is the same in every run. */
 export function testKey(label: string): KeyObject {

@@ -1,6 +1,6 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
-import { createWorkspace, IMAGE, testApp, type Workspace } from './development-kms.js';
+import { createWorkspace, IMAGE, testApp, type Workspace } from './development-kms.ts';
 
 export const LISTED = testApp('listed');
 

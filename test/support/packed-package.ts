@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { addStrayFiles, TRIED_FOLDERS } from './stray-files.js';
+import { addStrayFiles, TRIED_FOLDERS } from './stray-files.ts';
 
 const run = promisify(execFile);
 const BUILT = /^\/(dist\b|prebuilds\/|sdk\/typescript\/dist\/)/;

@@ -6,7 +6,7 @@ import { delimiter, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'vitest';
-import { CTRL_C, spawnOnTerminal } from './terminal.js';
+import { CTRL_C, spawnOnTerminal } from './terminal.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { expect, onTestFinished, type TestContext } from 'vitest';
-import { postgresProgram, type PostgresServer, SERVER_USER } from '../../bench/postgres-server.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { postgresProgram, type PostgresServer, SERVER_USER } from '../../bench/postgres-server.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 export const POOL_MODES = ['session', 'transaction', 'statement'] as const;
 

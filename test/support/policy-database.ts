@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished } from 'vitest';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
-import { DSTACK } from './bin/command.js';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.ts';
+import { DSTACK } from './bin/command.ts';
 
 /** A compose hash. That of `NOBODY` has number 0. */
 export const version = (number: number): string => String(number).padStart(64, '0');

@@ -1,7 +1,7 @@
 // Seeded policies in the layouts in which people and programs save them, and seeded changes of those.
-import { Draws } from '../../bench/users/bench.js';
-import type { ChangedValue } from '../../src/cli/policy/edited-text.js';
-import { isJsonObject } from '../../src/lib/encoding/json-fields.js';
+import { Draws } from '../../bench/users/bench.ts';
+import type { ChangedValue } from '../../src/cli/policy/edited-text.ts';
+import { isJsonObject } from '../../src/lib/encoding/json-fields.ts';
 
 const idOf = (number: number): string => `a${number}`.padEnd(20, 'b').repeat(2);
 

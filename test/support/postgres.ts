@@ -1,5 +1,5 @@
 import { onTestFinished, type TestContext } from 'vitest';
-import { postgresPrograms, PostgresServer } from '../../bench/postgres-server.js';
+import { postgresPrograms, PostgresServer } from '../../bench/postgres-server.ts';
 
 /** Skips a test, with the reason, where PostgreSQL is not installed. With REQUIRE_DEVICES=1 it fails instead. */
 export function requirePostgres({ task, skip }: TestContext): void {

@@ -1,13 +1,13 @@
 import type { ServerResponse } from 'node:http';
-import { verifyAkChain } from '../../src/attestation/tpm/ak-chain.js';
-import { CollateralError } from '../../src/lib/errors/collateral-error.js';
-import { CertificateCache, type CertificateCacheOptions } from '../../src/verifier/collateral/certificate-cache.js';
-import { CertificateMetrics } from '../../src/verifier/collateral/certificate-metrics.js';
-import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { caIssuers, crlDistributionPoint } from '../../src/lib/x509/standard-extensions.js';
-import { certificate, crl, extension, testKey } from './mini-ca.js';
-import { fakeTiming } from './fake-timing.js';
-import { type FakeServer, startFakeServer } from './http-fake.js';
+import { verifyAkChain } from '../../src/attestation/tpm/ak-chain.ts';
+import { CollateralError } from '../../src/lib/errors/collateral-error.ts';
+import { CertificateCache, type CertificateCacheOptions } from '../../src/verifier/collateral/certificate-cache.ts';
+import { CertificateMetrics } from '../../src/verifier/collateral/certificate-metrics.ts';
+import { parseCertificate } from '../../src/lib/x509/certificate.ts';
+import { caIssuers, crlDistributionPoint } from '../../src/lib/x509/standard-extensions.ts';
+import { certificate, crl, extension, testKey } from './mini-ca.ts';
+import { fakeTiming } from './fake-timing.ts';
+import { type FakeServer, startFakeServer } from './http-fake.ts';
 
 export const NOW = 1_800_000_000;
 export const HOUR = 3_600;

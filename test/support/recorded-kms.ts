@@ -2,8 +2,8 @@ import { cpSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { KmsApp } from '../../src/app/kms/kms.js';
-import type { ClientIdentity } from './tls-client.js';
+import type { KmsApp } from '../../src/app/kms/kms.ts';
+import type { ClientIdentity } from './tls-client.ts';
 
 const VECTORS = fileURLToPath(new URL('../vectors/', import.meta.url));
 

@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import { messageChain } from '../../src/lib/errors/base.js';
+import { messageChain } from '../../src/lib/errors/base.ts';
 
 /** Matches an error of this code that has `text` in its message or in those of its causes. */
 export const refusedWith = (code: string, text: string): Error =>

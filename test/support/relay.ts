@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { connect, createServer, type TLSSocket } from 'node:tls';
-import type { ClientIdentity } from './tls-client.js';
+import type { ClientIdentity } from './tls-client.ts';
 
 export interface Relay {
   readonly port: number;

@@ -1,15 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { parse } from 'smol-toml';
 import { Agent, request } from 'undici';
-import type { AgentListeners } from '../../src/app/agent/external-listener.js';
-import { type AgentOverrides, createGuestAgentApp, type GuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
-import { bytes } from './agent-fixture.js';
-import { type AgentDirectory, createAgentDirectory, type DirectoryOptions, SEED } from './agent-directory.js';
-import { cleanups } from './cleanups.js';
+import type { AgentListeners } from '../../src/app/agent/external-listener.ts';
+import { type AgentOverrides, createGuestAgentApp, type GuestAgentApp } from '../../src/app/agent/guest-agent.ts';
+import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.ts';
+import { bytes } from './agent-fixture.ts';
+import { type AgentDirectory, createAgentDirectory, type DirectoryOptions, SEED } from './agent-directory.ts';
+import { cleanups } from './cleanups.ts';
 
 export const clock = (): number => Date.now() / 1000;
 const pki = createDevelopmentTdxPki(bytes(SEED));

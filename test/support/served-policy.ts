@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { request } from 'undici';
 import { onTestFinished } from 'vitest';
-import { type PolicyServiceOptions, startPolicyService } from '../../src/policy-service/policy-service.js';
-import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
-import { scratch } from './native/addon.js';
+import { type PolicyServiceOptions, startPolicyService } from '../../src/policy-service/policy-service.ts';
+import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.ts';
+import { scratch } from './native/addon.ts';
 
 /** A policy that allows the machine `NOBODY`. */
 export const withApp = (entry: object, general = {}): object => ({

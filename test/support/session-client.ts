@@ -1,11 +1,11 @@
 import { X509Certificate } from 'node:crypto';
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.js';
-import { requestOver } from '../../src/http/client/unpooled.js';
-import type { ClientIdentity } from './tls-client.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.ts';
+import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.ts';
+import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.ts';
+import { requestOver } from '../../src/http/client/unpooled.ts';
+import type { ClientIdentity } from './tls-client.ts';
 
 export interface SessionAnswer {
   readonly status: number;

@@ -1,7 +1,7 @@
 // Runs before each file of tests. Other helpers are loaded once for many files, so they register no hooks when loaded.
 import { afterAll, afterEach, vi } from 'vitest';
-import { cleanups } from './cleanups.js';
-import { remark } from './remark.js';
+import { cleanups } from './cleanups.ts';
+import { remark } from './remark.ts';
 
 // Many tests provoke a warning. Node would print each at once, apart from its test.
 process.removeAllListeners('warning').on('warning', (warning) => remark(String(warning)));

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { DSTACK } from './bin/command.js';
+import { DSTACK } from './bin/command.ts';
 
 /** Pastes a command that a page shows into a shell in `cwd`. Returns its exit status, a space, and all that it printed. */
 export function runShown(command: string, cwd: string, env: Readonly<Record<string, string>> = {}): Promise<string> {

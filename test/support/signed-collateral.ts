@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
-import type { CollateralRequest, QuoteCollateral } from '../../src/attestation/collateral.js';
-import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.js';
-import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx/tdx-machine.js';
-import { certificatePem } from '../../src/lib/x509/pem.js';
-import { developmentCertificate } from '../../src/simulator/development-certificate.js';
-import { seededKey } from '../../src/simulator/seeded-keys.js';
+import type { CollateralRequest, QuoteCollateral } from '../../src/attestation/collateral.ts';
+import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.ts';
+import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx/tdx-machine.ts';
+import { certificatePem } from '../../src/lib/x509/pem.ts';
+import { developmentCertificate } from '../../src/simulator/development-certificate.ts';
+import { seededKey } from '../../src/simulator/seeded-keys.ts';
 import {
   createDevelopmentTdxPki,
   pckCrl,
   type RevocableCertificate,
   rootCaCrl,
-} from '../../src/simulator/tdx/tdx-pki.js';
+} from '../../src/simulator/tdx/tdx-pki.ts';
 
 const SEED = createHash('sha256').update('seed of the collateral tests').digest();
 export const pki = createDevelopmentTdxPki(SEED);

@@ -5,7 +5,7 @@ import { Code, ConnectError } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node';
 import { Agent, request } from 'undici';
 import { expect } from 'vitest';
-import { ErrorDetailSchema } from '../../gen/dstack/errors/v1/errors_pb.js';
+import { ErrorDetailSchema } from '../../gen/dstack/errors/v1/errors_pb.ts';
 
 export const PROTOCOLS = ['prpc', 'connect', 'grpc'] as const;
 export type Protocol = (typeof PROTOCOLS)[number];

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 import { createServer } from 'node:tls';
 import { onTestFinished, type TestContext, vi } from 'vitest';
-import { temporaryFolder } from './images/small-image.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { requireProgram } from './require-program.js';
+import { temporaryFolder } from './images/small-image.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
+import { requireProgram } from './require-program.ts';
 
 export const PROXY_PASSWORD = 'hunter2';
 /** The address from which the proxy connects. */

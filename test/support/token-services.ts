@@ -4,14 +4,14 @@ import { once } from 'node:events';
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
-import { createAgentDirectory } from './agent-directory.js';
-import { createWorkspace, IMAGE, SEED, testApp, type Workspace } from './development-kms.js';
-import { DSTACK } from './kms-process.js';
-import { openWindow } from './kms/admin-client.js';
-import { start, stopAll } from './kms/replicas.js';
-import { newestRoot } from './kms/rotation.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.ts';
+import { createAgentDirectory } from './agent-directory.ts';
+import { createWorkspace, IMAGE, SEED, testApp, type Workspace } from './development-kms.ts';
+import { DSTACK } from './kms-process.ts';
+import { openWindow } from './kms/admin-client.ts';
+import { start, stopAll } from './kms/replicas.ts';
+import { newestRoot } from './kms/rotation.ts';
+import { sparePort } from '../../src/cli/dev/free-port.ts';
 
 export const SOON = { timeout: 60_000, interval: 100 };
 

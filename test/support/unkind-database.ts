@@ -1,11 +1,11 @@
 // A policy database as other people set one up, and the commands' and the service's code on it, in the test's process.
 import { onTestFinished, type TestContext } from 'vitest';
-import { DatabaseStore } from '../../src/policy-service/database-store.js';
-import { readDatabaseUrl } from '../../src/policy-service/database/database-url.js';
-import { PolicyTable } from '../../src/policy-service/database/policy-table.js';
-import { revisionOf } from '../../src/kms/authorization/revision.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import { postgres } from './postgres.js';
+import { DatabaseStore } from '../../src/policy-service/database-store.ts';
+import { readDatabaseUrl } from '../../src/policy-service/database/database-url.ts';
+import { PolicyTable } from '../../src/policy-service/database/policy-table.ts';
+import { revisionOf } from '../../src/kms/authorization/revision.ts';
+import { SILENT } from '../../src/lib/log/log.ts';
+import { postgres } from './postgres.ts';
 
 /** What the first import of dstack-node 0.6.0 has run. */
 export const RELEASED_TABLE = `

@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import type { Page } from './chromium.js';
-import { click, enter } from './looking.js';
-import { root } from './packed-package.js';
+import type { Page } from './chromium.ts';
+import { click, enter } from './looking.ts';
+import { root } from './packed-package.ts';
 
 /** Builds the verifier page into `folder`, and returns its file:// URL. */
 export async function buildVerifierPage(folder: string): Promise<string> {

@@ -2,7 +2,7 @@ import { connect } from 'node:net';
 import { createClient } from '@connectrpc/connect';
 import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node';
 import { onTestFinished } from 'vitest';
-import { SpiffeWorkloadAPI } from '../../gen/spiffe/workload/workload_pb.js';
+import { SpiffeWorkloadAPI } from '../../gen/spiffe/workload/workload_pb.ts';
 
 export const WITH_HEADER = { headers: { 'workload.spiffe.io': 'true' } };
 

@@ -1,9 +1,9 @@
 // Our protos against the field numbers of the tested release.
 import { expect, it } from 'vitest';
-import { EPOCH_NUMBERS } from '../../src/guest-agent/handlers/key-name.js';
-import { todaysProtos } from '../support/released-protos.js';
-import { fieldRows, SERVICES } from '../support/upstream/fields.js';
-import { recording } from '../support/upstream/recordings.js';
+import { EPOCH_NUMBERS } from '../../src/guest-agent/handlers/key-name.ts';
+import { todaysProtos } from '../support/released-protos.ts';
+import { fieldRows, SERVICES } from '../support/upstream/fields.ts';
+import { recording } from '../support/upstream/recordings.ts';
 
 /** Our additions to upstream's messages have four digits. */
 const OWN_NUMBER = /^\S+ \S*\d{4}/;

@@ -5,26 +5,26 @@ import { type IncomingMessage, request } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import { describe, expect, it } from 'vitest';
-import { recordingJson } from '../../src/attestation/recording.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { send } from '../support/http/exact-target.js';
-import type { Replica } from '../support/kms/replica.js';
-import { seed } from '../support/native/fuse/machine.js';
-import { agentDirectory, onSocket, startAgent } from '../support/running-agent.js';
-import { issuedUnder } from '../support/upstream/certificates.js';
-import { startOurKms } from '../support/upstream/our-kms.js';
-import { writeFiles } from '../support/upstream/programs.js';
+import { recordingJson } from '../../src/attestation/recording.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { send } from '../support/http/exact-target.ts';
+import type { Replica } from '../support/kms/replica.ts';
+import { seed } from '../support/native/fuse/machine.ts';
+import { agentDirectory, onSocket, startAgent } from '../support/running-agent.ts';
+import { issuedUnder } from '../support/upstream/certificates.ts';
+import { startOurKms } from '../support/upstream/our-kms.ts';
+import { writeFiles } from '../support/upstream/programs.ts';
 import {
   CURRENT_APP_EPOCH,
   RECORDED_BOOTS,
   type RecordedBoot,
   type RecordedRequest,
   recording,
-} from '../support/upstream/recordings.js';
-import { replayedCaller } from '../support/upstream/replayed-caller.js';
-import { vendorFiles } from '../support/upstream/vendors.js';
-import { startTestVerifier } from '../support/verifier/running-verifier.js';
+} from '../support/upstream/recordings.ts';
+import { replayedCaller } from '../support/upstream/replayed-caller.ts';
+import { vendorFiles } from '../support/upstream/vendors.ts';
+import { startTestVerifier } from '../support/verifier/running-verifier.ts';
 
 async function kmsThatAllows({ appId, composeFile, launch }: RecordedBoot, at: number): Promise<Replica> {
   const kms = await startOurKms(at);

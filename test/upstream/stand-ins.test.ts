@@ -1,16 +1,16 @@
 // The stand-ins of the test machines do what the real boot flow and VMM did.
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { TESTED_UPSTREAM_TAG } from '../../src/lib/tested-upstream.js';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { TESTED_UPSTREAM_TAG } from '../../src/lib/tested-upstream.ts';
 import {
   eventsBeforeDisk,
   eventsBeforeKeys,
   keyRequestFields,
   mrConfigDocument,
-} from '../support/machine/guest/formats.js';
-import { OS_IMAGES, vmConfigs } from '../support/machine/os-images.js';
-import { RECORDED_BOOTS, recording } from '../support/upstream/recordings.js';
+} from '../support/machine/guest/formats.ts';
+import { OS_IMAGES, vmConfigs } from '../support/machine/os-images.ts';
+import { RECORDED_BOOTS, recording } from '../support/upstream/recordings.ts';
 
 it('the manual names the tested release', () => {
   const page = readFileSync(new URL('../../docs/reference/platforms.md', import.meta.url), 'utf8');

@@ -1,19 +1,19 @@
 import { expect, it } from 'vitest';
-import { NO_KNOWN_IMAGES } from '../../src/attestation/appraisal/known-images.js';
-import type { CertificateFetcher } from '../../src/attestation/certificate-fetcher.js';
-import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
-import { recordingJson } from '../../src/attestation/recording.js';
-import { recordedSources } from '../../src/attestation/sources.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { NamedImages } from '../../src/verifier/images/named-images.js';
-import { type Judge, judgeFor } from '../../src/verifier/judge.js';
-import { clock, NOW, SEED } from '../support/development-kms.js';
-import { temporaryFolder } from '../support/images/small-image.js';
-import { attestationOf, machineOn } from '../support/verifier/machines.js';
-import { VerificationClock } from '../../src/verifier/collateral/verification-clock.js';
-import { oneCheck } from '../support/verifier/one-check.js';
+import { NO_KNOWN_IMAGES } from '../../src/attestation/appraisal/known-images.ts';
+import type { CertificateFetcher } from '../../src/attestation/certificate-fetcher.ts';
+import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.ts';
+import { recordingJson } from '../../src/attestation/recording.ts';
+import { recordedSources } from '../../src/attestation/sources.ts';
+import { SILENT } from '../../src/lib/log/log.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.ts';
+import { NamedImages } from '../../src/verifier/images/named-images.ts';
+import { type Judge, judgeFor } from '../../src/verifier/judge.ts';
+import { clock, NOW, SEED } from '../support/development-kms.ts';
+import { temporaryFolder } from '../support/images/small-image.ts';
+import { attestationOf, machineOn } from '../support/verifier/machines.ts';
+import { VerificationClock } from '../../src/verifier/collateral/verification-clock.ts';
+import { oneCheck } from '../support/verifier/one-check.ts';
 
 it('charges turns and lookups to the sender', async () => {
   const recorded = recordedSources(recordingJson(vendorAnswers(SEED, { now: NOW })));

@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { type Platform, PLATFORMS } from '../../src/attestation/tee-variant.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
-import { startMachine } from '../support/cli/machines.js';
-import { call } from '../support/running-agent.js';
-import { fourVerifiers, type Question } from '../support/verifier/four-verifiers.js';
-import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
+import { type Platform, PLATFORMS } from '../../src/attestation/tee-variant.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.ts';
+import { startMachine } from '../support/cli/machines.ts';
+import { call } from '../support/running-agent.ts';
+import { fourVerifiers, type Question } from '../support/verifier/four-verifiers.ts';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.ts';
 
 /** Asks the command, the library, the page and the service, which must agree. */
 async function verifiersOf(platform: Platform) {

@@ -8,10 +8,10 @@ import type { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Server } from 'node:tls';
 import { afterEach, expect, it, vi } from 'vitest';
-import { createVerifiedFetch, type VerifiedFetchOptions, verifyUrl } from '../../src/verifier/library.js';
-import { libraryOptions, startMachine, type VerifiableMachine } from '../support/cli/machines.js';
-import { listen, until } from '../support/sdk/tls-protocols.js';
-import { type Identity, identityOf, statementOf } from '../support/verifier/sites.js';
+import { createVerifiedFetch, type VerifiedFetchOptions, verifyUrl } from '../../src/verifier/library.ts';
+import { libraryOptions, startMachine, type VerifiableMachine } from '../support/cli/machines.ts';
+import { listen, until } from '../support/sdk/tls-protocols.ts';
+import { type Identity, identityOf, statementOf } from '../support/verifier/sites.ts';
 
 const [OWN, RENEWED, PROXY] = [identityOf('site'), identityOf('renewed'), identityOf('proxy')];
 const SECRET = { method: 'POST', headers: { authorization: 'secret' }, body: 'secret' };

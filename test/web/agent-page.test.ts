@@ -1,18 +1,18 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { valueAt } from '../../src/lib/config/merge.js';
-import { sha256 } from '../../src/lib/crypto/sha256.js';
-import { hex } from '../../src/lib/encoding/hex.js';
-import { agentConfig, createWorkspace } from '../../src/cli/dev/workspace.js';
-import { needChromium, withPage } from '../support/chromium.js';
-import { cleanups } from '../support/cleanups.js';
-import { PLATFORMS, startMachine } from '../support/cli/machines.js';
-import { copied, expectAccessible, navigate, shows, text } from '../support/looking.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { agentDirectory, call, onSocket, type RunningAgent, startAgent } from '../support/running-agent.js';
-import { runShown } from '../support/shown-command.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
+import { valueAt } from '../../src/lib/config/merge.ts';
+import { sha256 } from '../../src/lib/crypto/sha256.ts';
+import { hex } from '../../src/lib/encoding/hex.ts';
+import { agentConfig, createWorkspace } from '../../src/cli/dev/workspace.ts';
+import { needChromium, withPage } from '../support/chromium.ts';
+import { cleanups } from '../support/cleanups.ts';
+import { PLATFORMS, startMachine } from '../support/cli/machines.ts';
+import { copied, expectAccessible, navigate, shows, text } from '../support/looking.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { agentDirectory, call, onSocket, type RunningAgent, startAgent } from '../support/running-agent.ts';
+import { runShown } from '../support/shown-command.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.ts';
 
 function pageOf({ listeners }: RunningAgent): string {
   const address = listeners.external?.address;

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { homeFolder, paste, spawnDev } from '../support/bin/dev.js';
-import { needChromium, withPage } from '../support/chromium.js';
-import { click, copied, enter, expectAccessible, navigate, shows, text } from '../support/looking.js';
-import { root } from '../support/packed-package.js';
-import { buildVerifierPage, pressVerify } from '../support/verifier-page.js';
+import { homeFolder, paste, spawnDev } from '../support/bin/dev.ts';
+import { needChromium, withPage } from '../support/chromium.ts';
+import { click, copied, enter, expectAccessible, navigate, shows, text } from '../support/looking.ts';
+import { root } from '../support/packed-package.ts';
+import { buildVerifierPage, pressVerify } from '../support/verifier-page.ts';
 
 test('the links of `dstack dev` lead from Onboard to a verdict', async (context) => {
   needChromium(context);

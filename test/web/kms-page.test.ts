@@ -2,13 +2,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
 import { Agent, request } from 'undici';
-import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
-import { developmentRoots } from '../../src/simulator/roots.js';
-import { needChromium, withPage } from '../support/chromium.js';
-import { clock, configOf, createWorkspace, machineOf, SEED, testApp } from '../support/development-kms.js';
-import { Replica, stopAll } from '../support/kms/replica.js';
-import { expectAccessible, shows, text } from '../support/looking.js';
-import { portOf } from '../support/recorded-kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.ts';
+import { developmentRoots } from '../../src/simulator/roots.ts';
+import { needChromium, withPage } from '../support/chromium.ts';
+import { clock, configOf, createWorkspace, machineOf, SEED, testApp } from '../support/development-kms.ts';
+import { Replica, stopAll } from '../support/kms/replica.ts';
+import { expectAccessible, shows, text } from '../support/looking.ts';
+import { portOf } from '../support/recorded-kms.ts';
 
 let kms: KmsApp | null = null;
 afterEach(async () => {

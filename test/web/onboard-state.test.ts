@@ -2,11 +2,11 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, type TestContext } from 'vitest';
-import { needChromium, type Page, withPage } from '../support/chromium.js';
-import { startFakeServer } from '../support/http-fake.js';
-import { register } from '../support/kms/onboard-client.js';
-import { Replica, STANDALONE } from '../support/kms/replica.js';
-import { click, enter, expectAccessible, navigate, reload, shows, text } from '../support/looking.js';
+import { needChromium, type Page, withPage } from '../support/chromium.ts';
+import { startFakeServer } from '../support/http-fake.ts';
+import { register } from '../support/kms/onboard-client.ts';
+import { Replica, STANDALONE } from '../support/kms/replica.ts';
+import { click, enter, expectAccessible, navigate, reload, shows, text } from '../support/looking.ts';
 
 const all = (page: Page): Promise<string> => page.evaluate('document.body.innerText');
 const isDisabled = (page: Page, id: string): Promise<boolean> =>

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import type { Fetch } from '../../src/attestation/public-services.js';
-import type { ChosenFile, Form } from '../../web/verifier/form.js';
-import { judgeForm } from '../../web/verifier/judge-form.js';
-import { root } from '../support/packed-package.js';
+import type { Fetch } from '../../src/attestation/public-services.ts';
+import type { ChosenFile, Form } from '../../web/verifier/form.ts';
+import { judgeForm } from '../../web/verifier/judge-form.ts';
+import { root } from '../support/packed-package.ts';
 
 const file = (text: string): ChosenFile => ({ name: 'chosen.json', bytes: Buffer.from(text) });
 const evidence = readFileSync(join(root, 'test/vectors/evidence/tdx.bin'));

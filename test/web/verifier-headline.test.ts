@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { EvidenceVerdict, Row, RowName } from '../../src/attestation/verdict/verdict.js';
-import { headlineOf } from '../../web/verifier/headline.js';
+import type { EvidenceVerdict, Row, RowName } from '../../src/attestation/verdict/verdict.ts';
+import { headlineOf } from '../../web/verifier/headline.ts';
 
 const NEEDED: readonly RowName[] = ['evidence', 'firmware', 'challenge', 'application', 'operating system'];
 const OTHERS: readonly RowName[] = ['revocation', 'debug mode', 'connection', 'KMS', 'GPUs', 'other evidence'];

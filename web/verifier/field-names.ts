@@ -1,4 +1,4 @@
-import type { InputNames } from '../../src/attestation/verdict/input-names.js';
+import type { InputNames } from '../../src/attestation/verdict/input-names.ts';
 
 export const MORE = 'under “Expect more, or accept a finding”';
 export const SOURCES = 'under “Collateral, roots and time”';

@@ -1,18 +1,18 @@
 // From the values of the form to the options of the shared verdict. The page adds no check and drops none.
-import { knownImages, publicServices, recordedSources } from '../../src/attestation/library/reference-values.js';
-import type { Fetch } from '../../src/attestation/public-services.js';
-import type { Sources } from '../../src/attestation/sources.js';
-import { parseExpectFile } from '../../src/attestation/verdict/expect-file.js';
-import { readExpected } from '../../src/attestation/verdict/expected-values.js';
-import type { Expected } from '../../src/attestation/verdict/options.js';
-import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
-import { withPublished } from '../../src/attestation/verdict/published.js';
-import { sha256 } from '../../src/lib/crypto/sha256.js';
-import { readJson } from '../../src/lib/encoding/json.js';
-import { CollateralError } from '../../src/lib/errors/collateral-error.js';
-import { readOrThrow } from '../../src/lib/errors/format-error.js';
-import { VerifyInputError } from '../../src/lib/errors/verify-input-error.js';
-import { FIELD_NAMES } from './field-names.js';
+import { knownImages, publicServices, recordedSources } from '../../src/attestation/library/reference-values.ts';
+import type { Fetch } from '../../src/attestation/public-services.ts';
+import type { Sources } from '../../src/attestation/sources.ts';
+import { parseExpectFile } from '../../src/attestation/verdict/expect-file.ts';
+import { readExpected } from '../../src/attestation/verdict/expected-values.ts';
+import type { Expected } from '../../src/attestation/verdict/options.ts';
+import type { AnswerOptions } from '../../src/attestation/verdict/request.ts';
+import { withPublished } from '../../src/attestation/verdict/published.ts';
+import { sha256 } from '../../src/lib/crypto/sha256.ts';
+import { readJson } from '../../src/lib/encoding/json.ts';
+import { CollateralError } from '../../src/lib/errors/collateral-error.ts';
+import { readOrThrow } from '../../src/lib/errors/format-error.ts';
+import { VerifyInputError } from '../../src/lib/errors/verify-input-error.ts';
+import { FIELD_NAMES } from './field-names.ts';
 
 export interface ChosenFile {
   readonly name: string;

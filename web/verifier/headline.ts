@@ -1,7 +1,7 @@
 // The verdict in a few words and a colour. Neither is ever stronger than its weakest row.
-import { isUndecided } from '../../src/attestation/verdict/summary.js';
-import type { EvidenceVerdict, Refusal, Row, RowName } from '../../src/attestation/verdict/verdict.js';
-import { messageChain } from '../../src/lib/errors/base.js';
+import { isUndecided } from '../../src/attestation/verdict/summary.ts';
+import type { EvidenceVerdict, Refusal, Row, RowName } from '../../src/attestation/verdict/verdict.ts';
+import { messageChain } from '../../src/lib/errors/base.ts';
 
 export interface Headline {
   /** Green, amber and red. */

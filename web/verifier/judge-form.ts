@@ -1,14 +1,14 @@
 // The page without its DOM: from the values of the form to what it shows.
-import { judgeAnswer } from '../../src/attestation/verdict/judge-answer.js';
-import { attestationUrl, type Get, getWith, judgeUrl, originOf } from '../../src/attestation/verdict/judge-url.js';
-import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
-import type { EvidenceVerdict } from '../../src/attestation/verdict/verdict.js';
-import { printable } from '../../src/lib/encoding/printable.js';
-import { messageChain } from '../../src/lib/errors/base.js';
-import { VerifyInputError } from '../../src/lib/errors/verify-input-error.js';
-import { type Form, optionsOf, type Surroundings } from './form.js';
-import { type Headline, headlineOf } from './headline.js';
-import { notesOf } from './notes.js';
+import { judgeAnswer } from '../../src/attestation/verdict/judge-answer.ts';
+import { attestationUrl, type Get, getWith, judgeUrl, originOf } from '../../src/attestation/verdict/judge-url.ts';
+import type { AnswerOptions } from '../../src/attestation/verdict/request.ts';
+import type { EvidenceVerdict } from '../../src/attestation/verdict/verdict.ts';
+import { printable } from '../../src/lib/encoding/printable.ts';
+import { messageChain } from '../../src/lib/errors/base.ts';
+import { VerifyInputError } from '../../src/lib/errors/verify-input-error.ts';
+import { type Form, optionsOf, type Surroundings } from './form.ts';
+import { type Headline, headlineOf } from './headline.ts';
+import { notesOf } from './notes.ts';
 
 export interface Shown extends Headline {
   /** The verdict's own summary, or the reason why there is no verdict. */

@@ -1,9 +1,9 @@
-import { QuoteWithoutTpm } from '../../src/attestation/launch/refusals.js';
-import { checkOf, isEnclave, isSevSnp } from '../../src/attestation/verdict/check.js';
-import type { EvidenceVerdict, Refusal } from '../../src/attestation/verdict/verdict.js';
-import { composeHint } from '../../src/cli/verify/compose-hint.js';
-import { MORE, SOURCES } from './field-names.js';
-import type { Form } from './form.js';
+import { QuoteWithoutTpm } from '../../src/attestation/launch/refusals.ts';
+import { checkOf, isEnclave, isSevSnp } from '../../src/attestation/verdict/check.ts';
+import type { EvidenceVerdict, Refusal } from '../../src/attestation/verdict/verdict.ts';
+import { composeHint } from '../../src/cli/verify/compose-hint.ts';
+import { MORE, SOURCES } from './field-names.ts';
+import type { Form } from './form.ts';
 
 const MEASUREMENTS = `Choose a file with measurements of OS images that you trust, ${MORE}.`;
 const NOT_LISTED =

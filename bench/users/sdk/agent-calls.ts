@@ -1,10 +1,10 @@
 // The same calls through one of our SDKs and through one of upstream's, against one agent.
-import { cpuDuring, inRounds } from '../../rpc/rounds.js';
-import { type Bench, scaled } from '../bench.js';
-import { type Command, type Program, startProgram } from './program.js';
-import type { AgentOrder } from './programs/orders.js';
-import { printRatio } from './print-ratio.js';
-import { fileOf, GROWTH, MIB } from './sizes.js';
+import { cpuDuring, inRounds } from '../../rpc/rounds.ts';
+import { type Bench, scaled } from '../bench.ts';
+import { type Command, type Program, startProgram } from './program.ts';
+import type { AgentOrder } from './programs/orders.ts';
+import { printRatio } from './print-ratio.ts';
+import { fileOf, GROWTH, MIB } from './sizes.ts';
 
 const BOTH = 'caller and agent';
 

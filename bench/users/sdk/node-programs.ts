@@ -4,9 +4,9 @@ import { cpSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { CHECKOUT } from '../../rpc/servers.js';
-import type { Bench } from '../bench.js';
-import type { Command } from './program.js';
+import { CHECKOUT } from '../../rpc/servers.ts';
+import type { Bench } from '../bench.ts';
+import type { Command } from './program.ts';
 
 const COMPILED = fileURLToPath(new URL('programs', import.meta.url));
 

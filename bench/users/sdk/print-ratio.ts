@@ -1,5 +1,5 @@
-import { print } from '../../rpc/comparisons.js';
-import type { Rounds } from '../../rpc/rounds.js';
+import { print } from '../../rpc/comparisons.ts';
+import type { Rounds } from '../../rpc/rounds.ts';
 
 /** Prints the ratio of two sides, whose costs are milliseconds of CPU for each call. */
 export function printRatio<Side extends string>(

@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { CHECKOUT } from '../../rpc/servers.js';
-import type { Bench } from '../bench.js';
-import { compareSdks } from './agent-calls.js';
+import { CHECKOUT } from '../../rpc/servers.ts';
+import type { Bench } from '../bench.ts';
+import { compareSdks } from './agent-calls.ts';
 
 const CALLER = join(CHECKOUT, 'bench/users/sdk/programs/agent_caller.py');
 /** It has the releases that the interop suite tests. */

@@ -3,10 +3,10 @@ import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { CHECKOUT } from '../../rpc/servers.js';
-import type { Bench } from '../bench.js';
-import { compareSdks } from './agent-calls.js';
-import { upstreamSdk } from './node-programs.js';
+import { CHECKOUT } from '../../rpc/servers.ts';
+import type { Bench } from '../bench.ts';
+import { compareSdks } from './agent-calls.ts';
+import { upstreamSdk } from './node-programs.ts';
 
 /** It outlasts the run, so that the dependencies are compiled once. */
 const WORK = join(CHECKOUT, 'build/bench-rust');

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Bench } from '../bench.js';
+import type { Bench } from '../bench.ts';
 
 export const MIB = 1024 * 1024;
 /** An input of this many times the size may cost this many times the CPU. */

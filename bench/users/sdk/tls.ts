@@ -1,18 +1,18 @@
 // The part `sdk-tls`: the verifying `fetch` and `mutualTls`, each beside Node's own client on a kept connection.
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
-import { bringUp, type RunningSystem } from '../../../src/cli/dev/bring-up.js';
-import { expectFileOf } from '../../../src/cli/dev/expectations.js';
-import { freePort } from '../../../src/cli/dev/free-port.js';
-import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
-import { cpuDuring, inRounds } from '../../rpc/rounds.js';
-import { type Bench, scaled } from '../bench.js';
-import { userProject } from '../project.js';
-import { nodeProgram } from './node-programs.js';
-import { type Program, startProgram } from './program.js';
-import type { EchoOrder, Site, TlsSetUp, Way } from './programs/orders.js';
-import { printRatio } from './print-ratio.js';
-import { fileOf, GROWTH, MIB } from './sizes.js';
+import { bringUp, type RunningSystem } from '../../../src/cli/dev/bring-up.ts';
+import { expectFileOf } from '../../../src/cli/dev/expectations.ts';
+import { freePort } from '../../../src/cli/dev/free-port.ts';
+import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.ts';
+import { cpuDuring, inRounds } from '../../rpc/rounds.ts';
+import { type Bench, scaled } from '../bench.ts';
+import { userProject } from '../project.ts';
+import { nodeProgram } from './node-programs.ts';
+import { type Program, startProgram } from './program.ts';
+import type { EchoOrder, Site, TlsSetUp, Way } from './programs/orders.ts';
+import { printRatio } from './print-ratio.ts';
+import { fileOf, GROWTH, MIB } from './sizes.ts';
 
 const SMALL_CALLS = 200;
 

@@ -1,4 +1,4 @@
-import type { Row } from './row.js';
+import type { Row } from './row.ts';
 
 /** Why the vendors' collateral cannot be used. */
 export const COLLATERAL = [

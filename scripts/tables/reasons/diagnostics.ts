@@ -1,7 +1,7 @@
 // When a service gives each diagnostic. The remedy is the one that the commands print.
-import { remedyOf } from '../../../src/cli/remedies.js';
-import { type DiagnosticCode, FACTS } from '../../../src/lib/errors/diagnostic.js';
-import { code, table } from '../page.js';
+import { remedyOf } from '../../../src/cli/remedies.ts';
+import { type DiagnosticCode, FACTS } from '../../../src/lib/errors/diagnostic.ts';
+import { code, table } from '../page.ts';
 
 const STRANDED = 'The next activation of a root would strand applications';
 

@@ -1,4 +1,4 @@
-import type { Row } from './row.js';
+import type { Row } from './row.ts';
 
 /** Why the evidence of GPUs is refused. */
 export const GPUS = [

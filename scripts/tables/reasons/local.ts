@@ -1,4 +1,4 @@
-import type { Row } from './row.js';
+import type { Row } from './row.ts';
 
 /** Why a service fails on its own machine. */
 export const LOCAL = [

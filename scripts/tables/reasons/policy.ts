@@ -1,4 +1,4 @@
-import type { Row } from './row.js';
+import type { Row } from './row.ts';
 
 /** Why the policy and the appraisal refuse a genuine machine. */
 export const POLICY = [

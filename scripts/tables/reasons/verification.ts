@@ -1,4 +1,4 @@
-import type { Row } from './row.js';
+import type { Row } from './row.ts';
 
 /** Why evidence does not verify. */
 export const VERIFICATION = [

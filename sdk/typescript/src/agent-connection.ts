@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { agentAddress, isAwaited, isInVolume, USE_SOCKET } from './agent-address.js';
-import { codeOf, type HttpAnswer, post, timedOut } from './agent-request.js';
-import { Answer } from './answer.js';
-import { CallQueue } from './call-queue.js';
-import { DstackError } from './dstack-error.js';
-import type { AgentRequest } from './exchange.js';
-import { checkTimeout, readOptions } from './options.js';
+import { agentAddress, isAwaited, isInVolume, USE_SOCKET } from './agent-address.ts';
+import { codeOf, type HttpAnswer, post, timedOut } from './agent-request.ts';
+import { Answer } from './answer.ts';
+import { CallQueue } from './call-queue.ts';
+import { DstackError } from './dstack-error.ts';
+import type { AgentRequest } from './exchange.ts';
+import { checkTimeout, readOptions } from './options.ts';
 
 export interface ClientOptions {
   /**

@@ -1,11 +1,11 @@
 // One HTTP request to the guest agent, within its limits of time and size.
 // The global timers are those that an application's tests replace.
 import { clearTimeout, setTimeout } from 'node:timers';
-import { type AgentAddress, explainFailure } from './agent-address.js';
-import { DstackError } from './dstack-error.js';
-import type { AgentRequest, Receiver } from './exchange.js';
-import { exchangeOnSocket } from './socket-exchange.js';
-import { exchangeAtUrl } from './url-exchange.js';
+import { type AgentAddress, explainFailure } from './agent-address.ts';
+import { DstackError } from './dstack-error.ts';
+import type { AgentRequest, Receiver } from './exchange.ts';
+import { exchangeOnSocket } from './socket-exchange.ts';
+import { exchangeAtUrl } from './url-exchange.ts';
 
 /** Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long. */
 const MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024;

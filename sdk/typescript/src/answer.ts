@@ -1,5 +1,5 @@
 /// <reference lib="es2026.typedarrays" />
-import { DstackError } from './dstack-error.js';
+import { DstackError } from './dstack-error.ts';
 
 /** An answer of the guest agent, read field by field. Errors name the field, never its value. */
 export class Answer {

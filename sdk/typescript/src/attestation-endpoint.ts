@@ -1,10 +1,10 @@
 // `GET /attestation` for Node's servers: the methods, statuses and headers.
 import { resolve } from 'node:path';
-import type { AgentConnection } from './agent-connection.js';
-import { DstackError } from './dstack-error.js';
-import { type Body, bodyOf, EndpointEvidence } from './endpoint-evidence.js';
-import { readQuery } from './endpoint-query.js';
-import { readOptions } from './options.js';
+import type { AgentConnection } from './agent-connection.ts';
+import { DstackError } from './dstack-error.ts';
+import { type Body, bodyOf, EndpointEvidence } from './endpoint-evidence.ts';
+import { readQuery } from './endpoint-query.ts';
+import { readOptions } from './options.ts';
 
 export interface AttestationEndpointOptions {
   /**

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { isUint8Array } from 'node:util/types';
-import type { AgentConnection } from './agent-connection.js';
-import { DstackError } from './dstack-error.js';
-import type { AttestResponse } from './messages.js';
-import { holds } from './results.js';
+import type { AgentConnection } from './agent-connection.ts';
+import { DstackError } from './dstack-error.ts';
+import type { AttestResponse } from './messages.ts';
+import { holds } from './results.ts';
 
 /** A verifier's challenge: hex as it comes in a query, or bytes. A missing one is refused, because evidence without it could be old. */
 export type Challenge = string | Uint8Array | null | undefined;

@@ -1,9 +1,9 @@
 // An abort must not look like an end. Left to itself, Node ends a cut HTTP/2 stream, or a response without a length, normally.
 import { type ClientHttp2Session, constants } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
-import { DstackError } from './dstack-error.js';
-import { lingerAtDestroy } from './lingering-close.js';
-import { waitsForReader } from './slow-readers.js';
+import { DstackError } from './dstack-error.ts';
+import { lingerAtDestroy } from './lingering-close.ts';
+import { waitsForReader } from './slow-readers.ts';
 import {
   awaitsRequest,
   hiddenReset,
@@ -12,7 +12,7 @@ import {
   resetAtDestroy,
   sessionOn,
   streamsOf,
-} from './socket-internals.js';
+} from './socket-internals.ts';
 
 const LOST = new Set(['ECONNRESET', 'EPIPE']);
 

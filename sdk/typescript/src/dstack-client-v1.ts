@@ -1,19 +1,19 @@
-import { AgentConnection, type ClientOptions } from './agent-connection.js';
+import { AgentConnection, type ClientOptions } from './agent-connection.ts';
 import {
   type AttestationEndpoint,
   attestationEndpoint,
   type AttestationEndpointOptions,
-} from './attestation-endpoint.js';
-import { answerChallenge, type Challenge } from './challenge.js';
-import { certificateRequest, hex } from './dstack-client.js';
-import { DstackError } from './dstack-error.js';
-import { DerivedKeyV1, type TlsKey } from './keys.js';
-import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
-import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
-import { checkKeyName, checkMissingEpochs } from './missing-value.js';
-import { checkSurplus, NO_EPOCHS, readEpochs, readOptions } from './options.js';
-import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
-import { demandAwait } from './secret.js';
+} from './attestation-endpoint.ts';
+import { answerChallenge, type Challenge } from './challenge.ts';
+import { certificateRequest, hex } from './dstack-client.ts';
+import { DstackError } from './dstack-error.ts';
+import { DerivedKeyV1, type TlsKey } from './keys.ts';
+import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.ts';
+import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.ts';
+import { checkKeyName, checkMissingEpochs } from './missing-value.ts';
+import { checkSurplus, NO_EPOCHS, readEpochs, readOptions } from './options.ts';
+import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.ts';
+import { demandAwait } from './secret.ts';
 
 /**
  * The v1 API of guest agents since dstack 0.6. **Its keys are other keys** than those of `DstackClient`, also for the

@@ -1,14 +1,14 @@
 import { isUint8Array } from 'node:util/types';
-import { AgentConnection, type ClientOptions } from './agent-connection.js';
-import type { Answer } from './answer.js';
+import { AgentConnection, type ClientOptions } from './agent-connection.ts';
+import type { Answer } from './answer.ts';
 import {
   type AttestationEndpoint,
   attestationEndpoint,
   type AttestationEndpointOptions,
-} from './attestation-endpoint.js';
-import { answerChallenge, type Challenge } from './challenge.js';
-import { DstackError } from './dstack-error.js';
-import { DerivedKey, type TlsKey, type Token } from './keys.js';
+} from './attestation-endpoint.ts';
+import { answerChallenge, type Challenge } from './challenge.ts';
+import { DstackError } from './dstack-error.ts';
+import { DerivedKey, type TlsKey, type Token } from './keys.ts';
 import type {
   AttestResponse,
   GpuInfoResponse,
@@ -20,12 +20,12 @@ import type {
   TlsKeyOptions,
   VerifyResponse,
   VersionResponse,
-} from './messages.js';
-import type { KeyEpochs } from './messages-v1.js';
-import { checkKeyName, checkMissingEpochs } from './missing-value.js';
-import { checkSurplus, NO_EPOCHS, readCertificateOptions, readEpochs } from './options.js';
-import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
-import { demandAwait } from './secret.js';
+} from './messages.ts';
+import type { KeyEpochs } from './messages-v1.ts';
+import { checkKeyName, checkMissingEpochs } from './missing-value.ts';
+import { checkSurplus, NO_EPOCHS, readCertificateOptions, readEpochs } from './options.ts';
+import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.ts';
+import { demandAwait } from './secret.ts';
 
 const PROBE_MS = 500;
 const NEEDS_AGENT = 'named epochs need the agent of dstack-node';

@@ -1,13 +1,13 @@
 // The evidence for each kind of question at `GET /attestation`, as JSON.
 import { randomBytes } from 'node:crypto';
-import type { AgentConnection } from './agent-connection.js';
-import { answerChallenge, attestChallenge, inOnePlace } from './challenge.js';
-import { DstackError } from './dstack-error.js';
-import type { Question } from './endpoint-query.js';
-import { holds, readGpuEvidence } from './results.js';
-import { SiteBatches } from './site-batches.js';
-import { SiteKeys } from './site-keys.js';
-import { isSiteChallenge, type SiteStatement } from './site-statement.js';
+import type { AgentConnection } from './agent-connection.ts';
+import { answerChallenge, attestChallenge, inOnePlace } from './challenge.ts';
+import { DstackError } from './dstack-error.ts';
+import type { Question } from './endpoint-query.ts';
+import { holds, readGpuEvidence } from './results.ts';
+import { SiteBatches } from './site-batches.ts';
+import { SiteKeys } from './site-keys.ts';
+import { isSiteChallenge, type SiteStatement } from './site-statement.ts';
 
 /** JSON in two parts. The first is large, and many responses share it. */
 export type Body = readonly [shared: Uint8Array, own: string];

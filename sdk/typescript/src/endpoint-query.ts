@@ -1,6 +1,6 @@
 // What a stranger asks of `GET /attestation`.
-import { ASK_FOR_CHALLENGE, readChallenge } from './challenge.js';
-import { DstackError } from './dstack-error.js';
+import { ASK_FOR_CHALLENGE, readChallenge } from './challenge.ts';
+import { DstackError } from './dstack-error.ts';
 
 export type Question =
   | { readonly challenge: Uint8Array; readonly gpus: boolean }

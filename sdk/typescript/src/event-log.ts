@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { Answer } from './answer.js';
+import { Answer } from './answer.ts';
 
 /** A measured event. Bytes are in hex. */
 export interface EventLogEntry {

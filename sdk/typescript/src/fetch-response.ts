@@ -1,7 +1,7 @@
 // Turns a response of node:https into one of fetch.
 import type { IncomingMessage } from 'node:http';
 import type { Readable } from 'node:stream';
-import { decoded } from './content-encoding.js';
+import { decoded } from './content-encoding.ts';
 
 /** So much is read before anybody asks, so that a short body that nobody reads does not hold its connection. */
 const READ_AHEAD_BYTES = 65_536;

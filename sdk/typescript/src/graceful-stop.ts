@@ -2,8 +2,8 @@
 import { Server, type Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
-import { connectionOf, type PeerConnections, type Side } from './peer-connections.js';
-import { awaitsRequest } from './socket-internals.js';
+import { connectionOf, type PeerConnections, type Side } from './peer-connections.ts';
+import { awaitsRequest } from './socket-internals.ts';
 
 const POLL_MS = 20;
 /** A client may have sent a request that has not arrived yet. Its answer then asks the client to close. */

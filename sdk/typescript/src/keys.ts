@@ -1,4 +1,4 @@
-import { conceal, concealBytes, digest } from './secret.js';
+import { conceal, concealBytes, digest } from './secret.ts';
 
 /** PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key. */
 const SHORTEST_DER = 48;

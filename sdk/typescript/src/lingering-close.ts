@@ -3,7 +3,7 @@
 import { setImmediate } from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
-import { sendingTcpOf } from './socket-internals.js';
+import { sendingTcpOf } from './socket-internals.ts';
 
 const LINGER_MS = 2_000;
 /** The function that closes each lingering connection. At an exit, the kernel would send an end where a reset is due. */

@@ -1,4 +1,4 @@
-import type { EventLogEntry } from './event-log.js';
+import type { EventLogEntry } from './event-log.ts';
 
 /** `secp256k1_prehashed` signs a digest of 32 bytes; the others hash the message themselves. */
 export type SignatureAlgorithm = 'ed25519' | 'secp256k1' | 'secp256k1_prehashed';

@@ -1,6 +1,6 @@
 // A missing value must select no secret (docs/reference/sdk-secrets.md). The KMS client uses this too.
 import { unescape } from 'node:querystring';
-import { onTheWire, type Refuse, typeError } from './options.js';
+import { onTheWire, type Refuse, typeError } from './options.ts';
 
 /**
  * A template makes these texts of a value that is missing. Real names have such words too, so one counts only at the end

@@ -1,10 +1,10 @@
 import { Agent } from 'node:https';
 import { isIP, Socket } from 'node:net';
 import { connect, type ConnectionOptions, TLSSocket } from 'node:tls';
-import { markRefusedStreams, reportCuts, retryable } from './connection-cuts.js';
-import { checkPeer, type Peers, refusal } from './peer-check.js';
-import { connectionOf, isExpiring, type PeerConnections, stopping } from './peer-connections.js';
-import type { SvidSource } from './svid-source.js';
+import { markRefusedStreams, reportCuts, retryable } from './connection-cuts.ts';
+import { checkPeer, type Peers, refusal } from './peer-check.ts';
+import { connectionOf, isExpiring, type PeerConnections, stopping } from './peer-connections.ts';
+import type { SvidSource } from './svid-source.ts';
 
 /** Milliseconds for which an idle connection is kept, as by Node's global agent. */
 const IDLE_MS = 5_000;

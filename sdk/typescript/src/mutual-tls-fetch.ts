@@ -4,8 +4,8 @@ import { type Agent, request as httpsRequest } from 'node:https';
 import { pipeline, Readable } from 'node:stream';
 import type { ReadableStream as WebStream } from 'node:stream/web';
 import { isUint8Array } from 'node:util/types';
-import { responseOf } from './fetch-response.js';
-import { refusal } from './peer-check.js';
+import { responseOf } from './fetch-response.ts';
+import { refusal } from './peer-check.ts';
 
 /** Both as in Node's fetch. */
 const MAX_REDIRECTS = 20;

@@ -1,12 +1,12 @@
 // @grpc/grpc-js gets sockets whose peers are checked already. The application passes the module, so the SDK need not depend on it.
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import type { Connect } from './mutual-tls-client.js';
-import type { Peer } from './mutual-tls-types.js';
-import { publicPeer, refusal } from './peer-check.js';
-import { connectionOf } from './peer-connections.js';
-import { watchGrpcCalls } from './slow-readers.js';
-import { sessionOn } from './socket-internals.js';
+import type { Connect } from './mutual-tls-client.ts';
+import type { Peer } from './mutual-tls-types.ts';
+import { publicPeer, refusal } from './peer-check.ts';
+import { connectionOf } from './peer-connections.ts';
+import { watchGrpcCalls } from './slow-readers.ts';
+import { sessionOn } from './socket-internals.ts';
 
 /** What is used of the module. */
 interface Grpc {

@@ -1,14 +1,14 @@
 // What other libraries need to use the SVID together with the peer check.
-import { clientOptions, connector } from './mutual-tls-client.js';
-import { fetchThrough } from './mutual-tls-fetch.js';
-import { grpcCredentials, grpcListener, peerOfCall } from './mutual-tls-grpc.js';
-import { connectOptions, pemOf, watchPem } from './mutual-tls-pem.js';
-import { secureServer } from './mutual-tls-server.js';
-import type { ForLibraries, Peers } from './mutual-tls-types.js';
-import type { Fetch } from './node-types.js';
-import { readPeers } from './peer-check.js';
-import type { PeerConnections } from './peer-connections.js';
-import type { SvidSource } from './svid-source.js';
+import { clientOptions, connector } from './mutual-tls-client.ts';
+import { fetchThrough } from './mutual-tls-fetch.ts';
+import { grpcCredentials, grpcListener, peerOfCall } from './mutual-tls-grpc.ts';
+import { connectOptions, pemOf, watchPem } from './mutual-tls-pem.ts';
+import { secureServer } from './mutual-tls-server.ts';
+import type { ForLibraries, Peers } from './mutual-tls-types.ts';
+import type { Fetch } from './node-types.ts';
+import { readPeers } from './peer-check.ts';
+import type { PeerConnections } from './peer-connections.ts';
+import type { SvidSource } from './svid-source.ts';
 
 export function forLibraries(source: SvidSource, connections: PeerConnections): ForLibraries {
   const fetches = new Map<string, Fetch>();

@@ -2,10 +2,10 @@
 import { createHash } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { inspect } from 'node:util';
-import type { ForLibraries, Pem } from './mutual-tls-types.js';
-import { checkPeer, type Peers } from './peer-check.js';
-import type { SvidSource } from './svid-source.js';
-import type { Svid } from './svid.js';
+import type { ForLibraries, Pem } from './mutual-tls-types.ts';
+import { checkPeer, type Peers } from './peer-check.ts';
+import type { SvidSource } from './svid-source.ts';
+import type { Svid } from './svid.ts';
 
 type ConnectOptions = ReturnType<ForLibraries['connectOptions']>;
 

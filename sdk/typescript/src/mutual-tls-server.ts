@@ -3,12 +3,12 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Http2ServerRequest, Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Server, TLSSocket } from 'node:tls';
-import { ignore, isCutOfStream } from './connection-cuts.js';
-import type { DstackError } from './dstack-error.js';
-import { checkPeer, type Peers, refusal } from './peer-check.js';
-import { connectionOf, type PeerConnections, stopping } from './peer-connections.js';
-import type { SvidSource } from './svid-source.js';
-import type { Svid } from './svid.js';
+import { ignore, isCutOfStream } from './connection-cuts.ts';
+import type { DstackError } from './dstack-error.ts';
+import { checkPeer, type Peers, refusal } from './peer-check.ts';
+import { connectionOf, type PeerConnections, stopping } from './peer-connections.ts';
+import type { SvidSource } from './svid-source.ts';
+import type { Svid } from './svid.ts';
 
 const secured = new WeakSet<Server>();
 

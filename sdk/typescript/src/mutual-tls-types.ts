@@ -1,5 +1,5 @@
 // `mutualTls` and its adapters share these types. They are published, so they compile without @types/node.
-import type { Fetch, TlsSecureContext, TlsServer } from './node-types.js';
+import type { Fetch, TlsSecureContext, TlsServer } from './node-types.ts';
 
 /** Application ids in hex. An empty list, or an entry that is `undefined` or no id, throws a `TypeError`. */
 export type Peers = readonly (string | undefined)[];

@@ -1,16 +1,16 @@
-import { agentAddress } from './agent-address.js';
-import { DstackError } from './dstack-error.js';
-import { drain } from './graceful-stop.js';
-import { clientOptions, connector } from './mutual-tls-client.js';
-import { forLibraries } from './mutual-tls-libraries.js';
-import { secureServer } from './mutual-tls-server.js';
-import type { ForLibraries, Peer, Peers } from './mutual-tls-types.js';
-import type { HttpsAgent, TlsConnectOptions, TlsServer, TlsSocket } from './node-types.js';
-import { checkTimeout, readOptions } from './options.js';
-import { checkRuntime, publicPeer, readPeers } from './peer-check.js';
-import { connectionOf, PeerConnections } from './peer-connections.js';
-import { SvidSource } from './svid-source.js';
-import { workloadEndpoint } from './workload-api.js';
+import { agentAddress } from './agent-address.ts';
+import { DstackError } from './dstack-error.ts';
+import { drain } from './graceful-stop.ts';
+import { clientOptions, connector } from './mutual-tls-client.ts';
+import { forLibraries } from './mutual-tls-libraries.ts';
+import { secureServer } from './mutual-tls-server.ts';
+import type { ForLibraries, Peer, Peers } from './mutual-tls-types.ts';
+import type { HttpsAgent, TlsConnectOptions, TlsServer, TlsSocket } from './node-types.ts';
+import { checkTimeout, readOptions } from './options.ts';
+import { checkRuntime, publicPeer, readPeers } from './peer-check.ts';
+import { connectionOf, PeerConnections } from './peer-connections.ts';
+import { SvidSource } from './svid-source.ts';
+import { workloadEndpoint } from './workload-api.ts';
 
 export interface MutualTlsOptions {
   /** The agent's socket. Default: that of `SPIFFE_ENDPOINT_SOCKET`, else that of `DstackClient`, but a volume's socket comes first. */

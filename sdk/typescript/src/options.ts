@@ -1,5 +1,5 @@
 // Types protect neither JavaScript nor parsed JSON. The KMS client reads its options here too.
-import type { TlsKeyOptions } from './messages.js';
+import type { TlsKeyOptions } from './messages.ts';
 
 export type Refuse = (message: string) => Error;
 export const typeError: Refuse = (message) => new TypeError(message);

@@ -1,7 +1,7 @@
 // An agent keeps its stream open and silent while renewals fail, so the SDK watches the time and asks for the reason.
-import { DstackError } from './dstack-error.js';
-import type { Svid } from './svid.js';
-import { fetchSvids } from './workload-api.js';
+import { DstackError } from './dstack-error.ts';
+import type { Svid } from './svid.ts';
+import { fetchSvids } from './workload-api.ts';
 
 /** The agent renews after half of the lifetime. */
 const OVERDUE_AFTER = 3 / 5;

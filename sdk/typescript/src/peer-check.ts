@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
-import { DstackError } from './dstack-error.js';
-import type { Peer } from './mutual-tls-types.js';
-import { type Identity, identityIn, type Svid } from './svid.js';
+import { DstackError } from './dstack-error.ts';
+import type { Peer } from './mutual-tls-types.ts';
+import { type Identity, identityIn, type Svid } from './svid.ts';
 
 /** Application ids in lower-case hex, at least one. */
 export type Peers = ReadonlySet<string>;

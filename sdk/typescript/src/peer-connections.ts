@@ -2,12 +2,12 @@
 import type { Http2Session } from 'node:http2';
 import type { Server, Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { cut, ignore, reportCuts } from './connection-cuts.js';
-import { DstackError } from './dstack-error.js';
-import type { CheckedPeer } from './peer-check.js';
-import { sessionOn } from './socket-internals.js';
-import { at } from './svid-source.js';
-import type { Svid } from './svid.js';
+import { cut, ignore, reportCuts } from './connection-cuts.ts';
+import { DstackError } from './dstack-error.ts';
+import type { CheckedPeer } from './peer-check.ts';
+import { sessionOn } from './socket-internals.ts';
+import { at } from './svid-source.ts';
+import type { Svid } from './svid.ts';
 
 /**
  * The part of its time after which a connection gets no new call. The client goes first, because only it knows that no

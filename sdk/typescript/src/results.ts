@@ -1,11 +1,11 @@
 // An answer counts only if it holds what was asked for (spec/sdk-responses.md). No signature is verified here.
-import type { Answer } from './answer.js';
-import { DstackError } from './dstack-error.js';
-import { TlsKey, Token } from './keys.js';
-import type { QuoteResponse, SignResponse, VersionResponse } from './messages.js';
-import type { GpuEvidence } from './messages-v1.js';
-import { replayRtmrs } from './event-log.js';
-import { warnOnce } from './options.js';
+import type { Answer } from './answer.ts';
+import { DstackError } from './dstack-error.ts';
+import { TlsKey, Token } from './keys.ts';
+import type { QuoteResponse, SignResponse, VersionResponse } from './messages.ts';
+import type { GpuEvidence } from './messages-v1.ts';
+import { replayRtmrs } from './event-log.ts';
+import { warnOnce } from './options.ts';
 
 const FRESH_GPU_FORMAT = 'nvidia-nvattest-collect-evidence-json-v1';
 const OTHER_DATA = "the evidence does not hold the report data that were sent, so it may be a simulator's recording";

@@ -1,7 +1,7 @@
 // Answers all site challenges that wait with one piece of evidence.
-import { DstackError } from './dstack-error.js';
-import { takePlace } from './site-places.js';
-import { type Site, type SiteStatement, siteStatement } from './site-statement.js';
+import { DstackError } from './dstack-error.ts';
+import { takePlace } from './site-places.ts';
+import { type Site, type SiteStatement, siteStatement } from './site-statement.ts';
 
 export interface SharedEvidence<Evidence> {
   /** The same object for all callers of a batch. */

@@ -2,7 +2,7 @@
 import { constants } from 'node:fs';
 import { open, opendir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { certificateKey } from './certificate-key.js';
+import { certificateKey } from './certificate-key.ts';
 
 const MAX_KEYS = 32;
 const REPLACED_MS = 10 * 60_000;

@@ -2,7 +2,7 @@
 // if the server sent no GOAWAY, and grpc-js always fails the call. So the end waits for the readers, at most until a certificate's end.
 import type { Http2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
-import { sessionOn, streamsOf } from './socket-internals.js';
+import { sessionOn, streamsOf } from './socket-internals.ts';
 
 const withGrpcCalls = new WeakSet<Http2Session>();
 const GRPC_CALLS_ENDED = Symbol('dstack gRPC calls ended');

@@ -1,7 +1,7 @@
 // One request on a unix socket. It is of HTTP/1.0, in which no response has chunks. node:http would take twice the CPU.
 import { StringDecoder } from 'node:string_decoder';
-import type { Abandon, AgentRequest, Receiver } from './exchange.js';
-import { SocketConnection } from './socket-connection.js';
+import type { Abandon, AgentRequest, Receiver } from './exchange.ts';
+import { SocketConnection } from './socket-connection.ts';
 
 /** Bytes of the status line and the headers. */
 const MAX_HEAD = 16 * 1024;

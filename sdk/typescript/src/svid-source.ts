@@ -1,7 +1,7 @@
-import { DstackError } from './dstack-error.js';
-import { askWhyOverdue, overdueError, overdueAt } from './overdue-renewal.js';
-import type { Svid } from './svid.js';
-import { AgentAwaited, fetchSvids } from './workload-api.js';
+import { DstackError } from './dstack-error.ts';
+import { askWhyOverdue, overdueError, overdueAt } from './overdue-renewal.ts';
+import type { Svid } from './svid.ts';
+import { AgentAwaited, fetchSvids } from './workload-api.ts';
 
 /** Milliseconds before the agent is asked again. It asks the KMS at its own pace, so this costs only a local call. */
 const PAUSE = { first: 100, most: 2_000 };

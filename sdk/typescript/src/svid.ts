@@ -1,6 +1,6 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
-import { DstackError } from './dstack-error.js';
+import { DstackError } from './dstack-error.ts';
 
 /** A bundle has one CA for each root epoch that is current, pending or just retired. */
 const MAX_CERTIFICATES = 64;

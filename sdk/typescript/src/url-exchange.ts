@@ -1,7 +1,7 @@
 // One request to a URL. All clients of a process share the idle connections, which keep no process alive.
 import { Agent as HttpAgent, request as httpRequest } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
-import type { Abandon, AgentRequest, Receiver } from './exchange.js';
+import type { Abandon, AgentRequest, Receiver } from './exchange.ts';
 
 /** An agent closes a connection after 10 idle seconds, and has 4,096 places for all its callers. */
 const KEPT = { keepAlive: true, timeout: 5_000, maxFreeSockets: 16 };

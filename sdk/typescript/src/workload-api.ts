@@ -9,10 +9,10 @@ import {
   isAwaited,
   missingInVolume,
   VOLUME_FIRST,
-} from './agent-address.js';
-import { DstackError } from './dstack-error.js';
-import { warnOnce } from './options.js';
-import { malformed, readSvid, type Svid } from './svid.js';
+} from './agent-address.ts';
+import { DstackError } from './dstack-error.ts';
+import { warnOnce } from './options.ts';
+import { malformed, readSvid, type Svid } from './svid.ts';
 
 const PATH = '/SpiffeWorkloadAPI/FetchX509SVID';
 const MEDIA_TYPE = 'application/connect+json';

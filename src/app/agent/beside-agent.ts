@@ -1,21 +1,21 @@
 // The platform `agent`: this agent runs in a container, and the agent of the OS image has the devices.
 import { setTimeout as delay } from 'node:timers/promises';
-import { teeVariantOf } from '../../attestation/evidence/attestation.js';
-import { noGpus } from '../../attester/gpu/no-gpus.js';
-import { createKeyDeriver } from '../../guest-agent/derive-key.js';
-import { ownAppInfo } from '../../guest-agent/own-app-info.js';
-import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.js';
-import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
-import { createAgentCall } from '../../kms/self/agent-http.js';
-import { deriveProofKey } from '../../lib/crypto/key-proof.js';
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { isAlive } from '../../lib/files/live-socket.js';
-import type { AgentPlatform, PlatformInputs } from './platform.js';
+import { teeVariantOf } from '../../attestation/evidence/attestation.ts';
+import { noGpus } from '../../attester/gpu/no-gpus.ts';
+import { createKeyDeriver } from '../../guest-agent/derive-key.ts';
+import { ownAppInfo } from '../../guest-agent/own-app-info.ts';
+import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.ts';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.ts';
+import { createAgentCall } from '../../kms/self/agent-http.ts';
+import { deriveProofKey } from '../../lib/crypto/key-proof.ts';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { isAlive } from '../../lib/files/live-socket.ts';
+import type { AgentPlatform, PlatformInputs } from './platform.ts';
 
 /**
  * Attempts that may find nobody on the socket. A container keeps the file that was mounted at its start, so only the next

@@ -1,9 +1,9 @@
-import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { platformBesideAgent } from './beside-agent.js';
-import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.js';
-import { deviceEvidence } from '../../attester/device-evidence.js';
-import { deviceGpus } from '../../attester/gpu/device-gpus.js';
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { platformBesideAgent } from './beside-agent.ts';
+import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.ts';
+import { deviceEvidence } from '../../attester/device-evidence.ts';
+import { deviceGpus } from '../../attester/gpu/device-gpus.ts';
 
 /** null for any. */
 const VARIANTS = {
@@ -22,8 +22,8 @@ const VARIANTS = {
 export async function choosePlatform(inputs: PlatformInputs): Promise<AgentPlatform> {
   const { core, compose, vmConfig, mrConfig, environment, hostDeadlineMs } = inputs;
   // Loaded only here, so that production never has the simulator in memory.
-  if (core.platform === 'fixture') return (await import('./simulated-platform.js')).fixturePlatform(inputs);
-  if (core.platform === 'development') return (await import('./simulated-platform.js')).developmentPlatform(inputs);
+  if (core.platform === 'fixture') return (await import('./simulated-platform.ts')).fixturePlatform(inputs);
+  if (core.platform === 'development') return (await import('./simulated-platform.ts')).developmentPlatform(inputs);
   if (core.platform === 'agent') return platformBesideAgent(inputs);
   const wanted = VARIANTS[core.platform];
   const appId = appIdOf(core, compose);

@@ -1,25 +1,25 @@
-import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { guestApiService } from '../../guest-agent/handlers/guest-api.js';
-import { GUEST_API_MOUNTS } from '../../guest-agent/handlers/mounts.js';
-import type { Listener } from '../../http/listen/listener.js';
-import { createRequestHandler } from '../../http/request-handler.js';
-import { openapiUrl } from '../../http/rest/openapi-url.js';
-import { together, urls } from '../../http/rpcs.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { PassedSocket } from '../../http/listen/unix.js';
-import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.js';
-import { buildVersion } from '../../lib/files/build-version.js';
-import { GuestSockets } from './guest-sockets.js';
-import { type Log, SILENT } from '../../lib/log/log.js';
-import { auditTo } from '../../http/call-log.js';
-import { peerCredentials } from '../../daemon/peer-credentials.js';
-import type { AgentIdentity } from '../../guest-agent/provisioning/agent-identity.js';
-import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
-import { ListenError } from '../../lib/errors/listen-error.js';
-import { whileAgentListens } from './beside-agent.js';
-import { listenCleartext } from './listen-cleartext.js';
-import { clockOf, type PartOverrides, prepare } from './prepare.js';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { guestApiService } from '../../guest-agent/handlers/guest-api.ts';
+import { GUEST_API_MOUNTS } from '../../guest-agent/handlers/mounts.ts';
+import type { Listener } from '../../http/listen/listener.ts';
+import { createRequestHandler } from '../../http/request-handler.ts';
+import { openapiUrl } from '../../http/rest/openapi-url.ts';
+import { together, urls } from '../../http/rpcs.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { PassedSocket } from '../../http/listen/unix.ts';
+import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.ts';
+import { buildVersion } from '../../lib/files/build-version.ts';
+import { GuestSockets } from './guest-sockets.ts';
+import { type Log, SILENT } from '../../lib/log/log.ts';
+import { auditTo } from '../../http/call-log.ts';
+import { peerCredentials } from '../../daemon/peer-credentials.ts';
+import type { AgentIdentity } from '../../guest-agent/provisioning/agent-identity.ts';
+import { ServerMetrics } from '../../daemon/telemetry/server-metrics.ts';
+import { ListenError } from '../../lib/errors/listen-error.ts';
+import { whileAgentListens } from './beside-agent.ts';
+import { listenCleartext } from './listen-cleartext.ts';
+import { clockOf, type PartOverrides, prepare } from './prepare.ts';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface AgentOverrides extends PartOverrides {

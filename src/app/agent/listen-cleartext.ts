@@ -1,9 +1,9 @@
-import type { ListenerConfig } from '../../daemon/config/listener-config.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import type { Listener, ListenOptions } from '../../http/listen/listener.js';
-import { listenTcp } from '../../http/listen/tcp.js';
-import { listenUnix, type UnixListenOptions } from '../../http/listen/unix.js';
-import { listenVsock } from '../../http/listen/vsock.js';
+import type { ListenerConfig } from '../../daemon/config/listener-config.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import type { Listener, ListenOptions } from '../../http/listen/listener.ts';
+import { listenTcp } from '../../http/listen/tcp.ts';
+import { listenUnix, type UnixListenOptions } from '../../http/listen/unix.ts';
+import { listenVsock } from '../../http/listen/vsock.ts';
 
 /** Functions of the native addon that Node lacks. */
 export type Transports = Pick<UnixListenOptions, 'peerCredentials'>;

@@ -1,10 +1,10 @@
-import type { CollateralGetter } from '../../attestation/collateral.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import type { DeviceEvidenceOptions } from '../../attester/device-evidence.js';
-import type { AppKeys } from '../../client/app-keys.js';
-import type { AgentCore } from '../../guest-agent/config/agent-config.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
+import type { CollateralGetter } from '../../attestation/collateral.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.ts';
+import type { DeviceEvidenceOptions } from '../../attester/device-evidence.ts';
+import type { AppKeys } from '../../client/app-keys.ts';
+import type { AgentCore } from '../../guest-agent/config/agent-config.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
 
 /** The source of the agent's evidence, with settings that only simulated platforms have. */
 export interface AgentPlatform {

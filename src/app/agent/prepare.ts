@@ -2,54 +2,54 @@ import { randomBytes } from 'node:crypto';
 import {
   type AttestationVerifier,
   createAttestationVerifier,
-} from '../../attestation/evidence/attestation-verifier.js';
-import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.js';
-import { queuedGpus } from '../../attester/gpu/queued-gpus.js';
-import { orderedEvidence } from '../../attester/ordered-evidence.js';
-import { QuoteMetrics } from '../../attester/quote-metrics.js';
-import { QuoteService } from '../../attester/quote-service.js';
-import { attestingInTurn, queuedEvidence } from '../../attester/queued-evidence.js';
-import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
-import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
-import { logWeakChoices } from '../../daemon/config/weak-choices.js';
-import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { loggingEmptyNames } from '../../guest-agent/empty-name.js';
-import { createMeasuredLog } from '../../guest-agent/measured-log.js';
-import type { Provisioned } from '../../client/provision.js';
-import { endBoot } from '../../guest-agent/provisioning/end-boot.js';
-import { PROOF_KEY_FILE } from '../../guest-agent/provisioning/proof-key-file.js';
-import { type Metric, metricsText } from '../../lib/metrics/metric.js';
-import { ContainerEngine } from '../../guest-agent/machine/container-engine.js';
-import { linuxMachine } from '../../guest-agent/machine/linux-machine.js';
-import { logEnvironmentProxy, proxyRoute } from '../../http/client/route.js';
-import { healthLeftToImage, watchApplicationHealth } from '../../guest-agent/machine/application-health.js';
+} from '../../attestation/evidence/attestation-verifier.ts';
+import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.ts';
+import { queuedGpus } from '../../attester/gpu/queued-gpus.ts';
+import { orderedEvidence } from '../../attester/ordered-evidence.ts';
+import { QuoteMetrics } from '../../attester/quote-metrics.ts';
+import { QuoteService } from '../../attester/quote-service.ts';
+import { attestingInTurn, queuedEvidence } from '../../attester/queued-evidence.ts';
+import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.ts';
+import { agentWeakChoices } from '../../guest-agent/config/weak-choices.ts';
+import { logWeakChoices } from '../../daemon/config/weak-choices.ts';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { loggingEmptyNames } from '../../guest-agent/empty-name.ts';
+import { createMeasuredLog } from '../../guest-agent/measured-log.ts';
+import type { Provisioned } from '../../client/provision.ts';
+import { endBoot } from '../../guest-agent/provisioning/end-boot.ts';
+import { PROOF_KEY_FILE } from '../../guest-agent/provisioning/proof-key-file.ts';
+import { type Metric, metricsText } from '../../lib/metrics/metric.ts';
+import { ContainerEngine } from '../../guest-agent/machine/container-engine.ts';
+import { linuxMachine } from '../../guest-agent/machine/linux-machine.ts';
+import { logEnvironmentProxy, proxyRoute } from '../../http/client/route.ts';
+import { healthLeftToImage, watchApplicationHealth } from '../../guest-agent/machine/application-health.ts';
 import {
   certSignerFor,
   ifDeclaredFor,
   keysOfEpochsFor,
   obtainKeys,
-} from '../../guest-agent/provisioning/agent-keys.js';
-import { withEpochSearch } from '../../guest-agent/provisioning/boot-epochs.js';
-import type { AgentPlatform } from './platform.js';
-import { untilAgentAnswers } from './beside-agent.js';
-import { choosePlatform } from './choose-platform.js';
-import { type AgentServices, createAgentServices, readMachineName } from './services.js';
-import { buildVersion, type BuildVersion } from '../../lib/files/build-version.js';
-import { certificateEnds } from '../../http/listen/certificate-renewal.js';
-import { type CollateralSources, createCollateralSources, givenSources } from '../collateral-sources.js';
-import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
-import type { Log } from '../../lib/log/log.js';
-import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
-import { checkStart, unpinnedKmsWarning } from './start-checks.js';
-import { shutdownOf } from './shutdown.js';
-import { siteServices } from '../../guest-agent/provisioning/site-services.js';
-import { trustRoots } from '../../verifier/config/trust.js';
-import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.js';
-import { type AgentIdentity, identityFor } from '../../guest-agent/provisioning/agent-identity.js';
-import { AgentEndings, WATCHED_COLLATERAL } from '../../guest-agent/endings.js';
-import { basicProcessMetrics } from '../../daemon/telemetry/process-metrics.js';
-import type { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
+} from '../../guest-agent/provisioning/agent-keys.ts';
+import { withEpochSearch } from '../../guest-agent/provisioning/boot-epochs.ts';
+import type { AgentPlatform } from './platform.ts';
+import { untilAgentAnswers } from './beside-agent.ts';
+import { choosePlatform } from './choose-platform.ts';
+import { type AgentServices, createAgentServices, readMachineName } from './services.ts';
+import { buildVersion, type BuildVersion } from '../../lib/files/build-version.ts';
+import { certificateEnds } from '../../http/listen/certificate-renewal.ts';
+import { type CollateralSources, createCollateralSources, givenSources } from '../collateral-sources.ts';
+import { externalAccess } from '../../guest-agent/provisioning/external-access.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.ts';
+import { checkStart, unpinnedKmsWarning } from './start-checks.ts';
+import { shutdownOf } from './shutdown.ts';
+import { siteServices } from '../../guest-agent/provisioning/site-services.ts';
+import { trustRoots } from '../../verifier/config/trust.ts';
+import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.ts';
+import { type AgentIdentity, identityFor } from '../../guest-agent/provisioning/agent-identity.ts';
+import { AgentEndings, WATCHED_COLLATERAL } from '../../guest-agent/endings.ts';
+import { basicProcessMetrics } from '../../daemon/telemetry/process-metrics.ts';
+import type { ServerMetrics } from '../../daemon/telemetry/server-metrics.ts';
 
 /** Replacements for the parts that the services are made of. */
 export interface PartOverrides {

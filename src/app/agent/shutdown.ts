@@ -1,6 +1,6 @@
-import { messageChain } from '../../lib/errors/base.js';
-import type { Machine } from '../../guest-agent/machine.js';
-import type { Log } from '../../lib/log/log.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Machine } from '../../guest-agent/machine.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 export interface MachineControlOptions extends Pick<Machine, 'powerOff'> {
   /** `host_api_url` of the system configuration; "" for none. */
@@ -38,7 +38,7 @@ async function notifyHost(hostApiUrl: string, event: string, payload: string, lo
   if (hostApiUrl === '') return;
   try {
     // Loaded now: this happens once in the life of a machine, and its HTTP client takes much memory.
-    const { sendToHost } = await import('../../guest-agent/machine/host-api.js');
+    const { sendToHost } = await import('../../guest-agent/machine/host-api.ts');
     await sendToHost(hostApiUrl, event, payload);
   } catch (error) {
     log.warn({ event, error: messageChain(error) }, 'the host did not take a notice');

@@ -1,22 +1,22 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { measuredName } from '../../attestation/key-providers.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
-import { MAX_ATTESTATION_BYTES } from '../../attestation/wire/limits.js';
-import { noGpus } from '../../attester/gpu/no-gpus.js';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { parseJsonDocument } from '../../client/json-document.js';
-import { developmentBanner } from '../../simulator/banner.js';
-import { createFixtureEvidence } from '../../simulator/fixture-platform.js';
-import { createDevelopmentGpus } from '../../simulator/gpu/gpus.js';
-import { createMachine } from '../../simulator/machines.js';
-import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
-import { createDevelopmentCollateralGetter } from '../../simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../simulator/tdx/tdx-pki.js';
-import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.js';
+import { measuredName } from '../../attestation/key-providers.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { osImageHashOf } from '../../attestation/evidence/vm-config.ts';
+import { MAX_ATTESTATION_BYTES } from '../../attestation/wire/limits.ts';
+import { noGpus } from '../../attester/gpu/no-gpus.ts';
+import { readConfiguredFile } from '../../lib/config/load-file.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import { parseJsonDocument } from '../../client/json-document.ts';
+import { developmentBanner } from '../../simulator/banner.ts';
+import { createFixtureEvidence } from '../../simulator/fixture-platform.ts';
+import { createDevelopmentGpus } from '../../simulator/gpu/gpus.ts';
+import { createMachine } from '../../simulator/machines.ts';
+import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.ts';
+import { createDevelopmentCollateralGetter } from '../../simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../simulator/tdx/tdx-pki.ts';
+import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.ts';
 
 /** The agent on recorded evidence (notes/guest-agent.md section 12). @throws ConfigError, VerificationError */
 export function fixturePlatform({ core, clock }: PlatformInputs): AgentPlatform {

@@ -1,17 +1,17 @@
-import { baseUrl } from '../../client/kms-call.js';
-import { readRootPin } from '../../client/root-pin.js';
-import { NO_SYS_CONFIG, type SysConfig } from '../../client/sys-config.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.js';
-import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
-import { type KeySourceInputs, pinOf } from '../../guest-agent/provisioning/key-source.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { SILENT } from '../../lib/log/log.js';
-import { assertNotDebugged } from '../../verifier/config/debugging.js';
-import { trustRoots } from '../../verifier/config/trust.js';
+import { baseUrl } from '../../client/kms-call.ts';
+import { readRootPin } from '../../client/root-pin.ts';
+import { NO_SYS_CONFIG, type SysConfig } from '../../client/sys-config.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.ts';
+import { externalAccess } from '../../guest-agent/provisioning/external-access.ts';
+import { type KeySourceInputs, pinOf } from '../../guest-agent/provisioning/key-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { SILENT } from '../../lib/log/log.ts';
+import { assertNotDebugged } from '../../verifier/config/debugging.ts';
+import { trustRoots } from '../../verifier/config/trust.ts';
 
 export interface StartInputs extends Omit<KeySourceInputs, 'compose'> {
   /** null for a file that is not at hand. */

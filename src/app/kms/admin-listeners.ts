@@ -1,35 +1,35 @@
-import { isAdministrator } from '../../http/caller/admin-credentials.js';
-import { peerText } from '../../http/caller/caller.js';
-import { rateLimitKey } from '../../http/caller/peer-key.js';
-import { createGuessLimit } from '../../http/caller/guess-limit.js';
+import { isAdministrator } from '../../http/caller/admin-credentials.ts';
+import { peerText } from '../../http/caller/caller.ts';
+import { rateLimitKey } from '../../http/caller/peer-key.ts';
+import { createGuessLimit } from '../../http/caller/guess-limit.ts';
 import {
   type AdminConfig,
   type AdminTcpConfig,
   hasTokenHandover,
   isOpenToAll,
   MIN_TOKEN,
-} from '../../kms/config/admin-config.js';
-import { readAdminTls } from '../../kms/config/admin-tls.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { type AdminDependencies, adminService } from '../../kms/handlers/admin.js';
-import { together, urls } from '../../http/rpcs.js';
-import { administratorsOnly } from '../../http/administrators-only.js';
-import type { RequestHandler } from '../../http/connection.js';
-import type { Listener, ListenOptions } from '../../http/listen/listener.js';
-import { listenTcp } from '../../http/listen/tcp.js';
-import { listenTls, type TlsListener } from '../../http/listen/tls.js';
-import { listenUnix } from '../../http/listen/unix.js';
-import { asReplica, onlyFor } from '../../http/one-replica.js';
-import { createRequestHandler } from '../../http/request-handler.js';
-import { htpasswdCheck } from '../../kms/handlers/htpasswd.js';
-import type { Log } from '../../lib/log/log.js';
-import { auditTo } from '../../http/call-log.js';
-import { ADMIN_MOUNTS } from '../../kms/handlers/mounts.js';
-import { openapiUrl } from '../../http/rest/openapi-url.js';
-import { peerCredentials } from '../../daemon/peer-credentials.js';
-import { auditAndCount } from '../../kms/handlers/release-audit.js';
-import type { KmsServices } from './services.js';
-import type { TlsIdentity } from '../../http/caller/tls-session.js';
+} from '../../kms/config/admin-config.ts';
+import { readAdminTls } from '../../kms/config/admin-tls.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { type AdminDependencies, adminService } from '../../kms/handlers/admin.ts';
+import { together, urls } from '../../http/rpcs.ts';
+import { administratorsOnly } from '../../http/administrators-only.ts';
+import type { RequestHandler } from '../../http/connection.ts';
+import type { Listener, ListenOptions } from '../../http/listen/listener.ts';
+import { listenTcp } from '../../http/listen/tcp.ts';
+import { listenTls, type TlsListener } from '../../http/listen/tls.ts';
+import { listenUnix } from '../../http/listen/unix.ts';
+import { asReplica, onlyFor } from '../../http/one-replica.ts';
+import { createRequestHandler } from '../../http/request-handler.ts';
+import { htpasswdCheck } from '../../kms/handlers/htpasswd.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { auditTo } from '../../http/call-log.ts';
+import { ADMIN_MOUNTS } from '../../kms/handlers/mounts.ts';
+import { openapiUrl } from '../../http/rest/openapi-url.ts';
+import { peerCredentials } from '../../daemon/peer-credentials.ts';
+import { auditAndCount } from '../../kms/handlers/release-audit.ts';
+import type { KmsServices } from './services.ts';
+import type { TlsIdentity } from '../../http/caller/tls-session.ts';
 
 /** Every client that can connect is an administrator. */
 const SOCKET_MODE = 0o600;

@@ -1,9 +1,9 @@
-import { deviceEvidence } from '../../attester/device-evidence.js';
-import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.js';
-import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../client/launch-config.js';
-import type { OwnEvidence } from '../../kms/self/own-evidence.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { Log } from '../../lib/log/log.js';
+import { deviceEvidence } from '../../attester/device-evidence.ts';
+import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.ts';
+import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../client/launch-config.ts';
+import type { OwnEvidence } from '../../kms/self/own-evidence.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 /**
  * Evidence of the KMS's own machine, from its TEE device.

@@ -1,12 +1,12 @@
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { ServedRoots } from '../../kms/epochs/served-roots.js';
-import type { AdministeredAudit } from '../../kms/audit/acknowledge.js';
-import { trimLog } from '../../kms/audit/epoch-log-files.js';
-import { logDirectory } from '../../kms/audit/epoch-logs.js';
-import type { Peer } from '../../kms/replicas/peer.js';
-import { type KmsAudit, startAudit } from './audit.js';
-import type { KmsServices } from './services.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { ServedRoots } from '../../kms/epochs/served-roots.ts';
+import type { AdministeredAudit } from '../../kms/audit/acknowledge.ts';
+import { trimLog } from '../../kms/audit/epoch-log-files.ts';
+import { logDirectory } from '../../kms/audit/epoch-logs.ts';
+import type { Peer } from '../../kms/replicas/peer.ts';
+import { type KmsAudit, startAudit } from './audit.ts';
+import type { KmsServices } from './services.ts';
 
 /** Milliseconds for which the log of a retired root stays open, for calls that were allowed under it. */
 const GRACE_MS = 120_000;

@@ -1,14 +1,14 @@
-import { auditDirectory } from '../../kms/audit/directory.js';
-import { epochLogs, NO_EPOCH_LOGS } from '../../kms/audit/epoch-log-files.js';
-import { awaitRootEpoch, type Waiting } from '../../kms/epochs/await-root-epoch.js';
-import { Epochs, type EpochServices } from '../../kms/rotation/epochs.js';
-import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
-import type { StoredKeySet } from '../../kms/keys/key-store.js';
-import { hashesOf } from '../../kms/keys/keyring.js';
-import { peerLink } from '../../kms/replicas/peer-link.js';
-import { servedBefore } from './served-before.js';
-import { EpochAudits } from './epoch-audits.js';
-import type { KmsServices } from './services.js';
+import { auditDirectory } from '../../kms/audit/directory.ts';
+import { epochLogs, NO_EPOCH_LOGS } from '../../kms/audit/epoch-log-files.ts';
+import { awaitRootEpoch, type Waiting } from '../../kms/epochs/await-root-epoch.ts';
+import { Epochs, type EpochServices } from '../../kms/rotation/epochs.ts';
+import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.ts';
+import type { StoredKeySet } from '../../kms/keys/key-store.ts';
+import { hashesOf } from '../../kms/keys/keyring.ts';
+import { peerLink } from '../../kms/replicas/peer-link.ts';
+import { servedBefore } from './served-before.ts';
+import { EpochAudits } from './epoch-audits.ts';
+import type { KmsServices } from './services.ts';
 
 /**
  * Connects rotation to the disk and the network. `first` are the roots to start with.

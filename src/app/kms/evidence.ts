@@ -1,13 +1,13 @@
-import type { QuoteService } from '../../attester/quote-service.js';
-import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
-import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../kms/authorization/release-gate.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { OwnEvidence } from '../../kms/self/own-evidence.js';
-import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
-import { createAgentCall, defaultAgentAddress } from '../../kms/self/agent-http.js';
-import { vsockConnector } from '../../native/vsock-connector.js';
-import type { Log } from '../../lib/log/log.js';
+import type { QuoteService } from '../../attester/quote-service.ts';
+import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.ts';
+import type { KmsConfig } from '../../kms/config/kms-config.ts';
+import { ownGateProblem } from '../../kms/authorization/release-gate.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { OwnEvidence } from '../../kms/self/own-evidence.ts';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.ts';
+import { createAgentCall, defaultAgentAddress } from '../../kms/self/agent-http.ts';
+import { vsockConnector } from '../../native/vsock-connector.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 export interface KmsEvidenceInputs {
   /** Unix seconds. */
@@ -26,10 +26,10 @@ export async function chooseKmsEvidence(config: KmsEvidenceConfig, inputs: KmsEv
       return createAgentEvidence(createAgentCall(config.address ?? defaultAgentAddress(), vsockConnector));
     case 'device':
       // Loaded only here, so that a KMS whose agent makes its evidence has no device driver in memory.
-      return (await import('./device-evidence.js')).kmsDeviceEvidence(config.appId, inputs.environment, inputs.log);
+      return (await import('./device-evidence.ts')).kmsDeviceEvidence(config.appId, inputs.environment, inputs.log);
     case 'development':
       // Loaded only here, so that production never has the simulator in memory.
-      return (await import('./simulated-evidence.js')).developmentEvidence(config, inputs);
+      return (await import('./simulated-evidence.ts')).developmentEvidence(config, inputs);
   }
 }
 

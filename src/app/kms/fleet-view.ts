@@ -1,8 +1,8 @@
-import type { Epochs } from '../../kms/rotation/epochs.js';
-import type { PeerLogs } from '../../kms/audit/peer-logs.js';
-import { FleetView, type FleetViewOptions } from '../../kms/status/fleet-view.js';
-import { readBackupReceipts, writeBackupReceipts } from '../../kms/store/backup-receipts-file.js';
-import type { KmsServices } from './services.js';
+import type { Epochs } from '../../kms/rotation/epochs.ts';
+import type { PeerLogs } from '../../kms/audit/peer-logs.ts';
+import { FleetView, type FleetViewOptions } from '../../kms/status/fleet-view.ts';
+import { readBackupReceipts, writeBackupReceipts } from '../../kms/store/backup-receipts-file.ts';
+import type { KmsServices } from './services.ts';
 
 /** Milliseconds between two looks at the peers. */
 const ROUND_MS = 60_000;

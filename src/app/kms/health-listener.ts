@@ -1,10 +1,10 @@
-import { auditTo } from '../../http/call-log.js';
-import { listenTcp } from '../../http/listen/tcp.js';
-import { createRequestHandler } from '../../http/request-handler.js';
-import { healthRoute } from '../../http/rest/health-route.js';
-import { urls } from '../../http/rpcs.js';
-import { readyUrl } from '../../kms/handlers/ready-url.js';
-import type { KmsServices } from './services.js';
+import { auditTo } from '../../http/call-log.ts';
+import { listenTcp } from '../../http/listen/tcp.ts';
+import { createRequestHandler } from '../../http/request-handler.ts';
+import { healthRoute } from '../../http/rest/health-route.ts';
+import { urls } from '../../http/rpcs.ts';
+import { readyUrl } from '../../kms/handlers/ready-url.ts';
+import type { KmsServices } from './services.ts';
 
 /**
  * Opens `rpc.health_port`, if it is set, for probes that have neither TLS 1.3 nor the PROXY protocol. It stays open in

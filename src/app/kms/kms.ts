@@ -1,18 +1,18 @@
-import type { KmsConfig } from '../../kms/config/kms-config.js';
-import type { ListenAddress, Listener } from '../../http/listen/listener.js';
-import type { TcpPlace } from '../../http/listen/tcp.js';
-import type { ReloadReport } from '../../kms/handlers/admin.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { checkHolders } from '../../kms/backup/holders.js';
-import type { Onboarding } from '../../onboard/onboarding.js';
-import { joinAnyKms } from '../../onboard/join.js';
-import { type AdminListeners, openAdminListeners } from './admin-listeners.js';
-import { appVersionHeader } from '../../lib/files/build-version.js';
-import type { ServingListener } from '../../http/listen/certificate-renewal.js';
-import { openHealthListener } from './health-listener.js';
-import { createOnboarding, noNewRoot, openOnboardLife } from './onboard-mode.js';
-import { createKmsServices, type KmsOverrides, type KmsServices } from './services.js';
-import { prepareServingMode, type ServingMode } from './normal-mode.js';
+import type { KmsConfig } from '../../kms/config/kms-config.ts';
+import type { ListenAddress, Listener } from '../../http/listen/listener.ts';
+import type { TcpPlace } from '../../http/listen/tcp.ts';
+import type { ReloadReport } from '../../kms/handlers/admin.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { checkHolders } from '../../kms/backup/holders.ts';
+import type { Onboarding } from '../../onboard/onboarding.ts';
+import { joinAnyKms } from '../../onboard/join.ts';
+import { type AdminListeners, openAdminListeners } from './admin-listeners.ts';
+import { appVersionHeader } from '../../lib/files/build-version.ts';
+import type { ServingListener } from '../../http/listen/certificate-renewal.ts';
+import { openHealthListener } from './health-listener.ts';
+import { createOnboarding, noNewRoot, openOnboardLife } from './onboard-mode.ts';
+import { createKmsServices, type KmsOverrides, type KmsServices } from './services.ts';
+import { prepareServingMode, type ServingMode } from './normal-mode.ts';
 
 export type KmsLife = 'onboarding' | 'serving' | 'stopped';
 

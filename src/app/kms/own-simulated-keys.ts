@@ -1,11 +1,11 @@
-import { pckChainOf } from '../../attestation/dcap/quote-signatures.js';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import { parseQuote } from '../../attestation/tdx/quote.js';
-import { decodeAttestation } from '../../attestation/wire/decode.js';
-import { parseBootstrapInfo } from '../../kms/keys/bootstrap-info.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
+import { pckChainOf } from '../../attestation/dcap/quote-signatures.ts';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import { parseQuote } from '../../attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../attestation/wire/decode.ts';
+import { parseBootstrapInfo } from '../../kms/keys/bootstrap-info.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
 
 /**
  * Keeps real keys that were copied by mistake from a KMS that signs in JavaScript. It checks no signature.

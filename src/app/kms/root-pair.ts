@@ -1,15 +1,15 @@
 import { join } from 'node:path';
-import { verifyP256 } from '../../lib/crypto/p256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { unlessRefused } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { firstHeader } from '../../kms/audit/epoch-log-files.js';
-import type { KmsConfig } from '../../kms/config/kms-config.js';
-import type { PublicRoots } from '../../kms/keys/keyring.js';
-import { assertMadeTogether } from '../../kms/keys/load-root-keys.js';
-import { readOptionalText } from '../../kms/store/key-files.js';
+import { verifyP256 } from '../../lib/crypto/p256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { unlessRefused } from '../../lib/errors/verification-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { firstHeader } from '../../kms/audit/epoch-log-files.ts';
+import type { KmsConfig } from '../../kms/config/kms-config.ts';
+import type { PublicRoots } from '../../kms/keys/keyring.ts';
+import { assertMadeTogether } from '../../kms/keys/load-root-keys.ts';
+import { readOptionalText } from '../../kms/store/key-files.ts';
 
 /**
  * Checks that no root key has been exchanged, by what else the key directory holds. A directory without a record of its

@@ -1,12 +1,12 @@
-import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { NOTHING_SERVED, ServedEpochs } from '../../kms/epochs/served-epochs.js';
-import { mergedRecords } from '../../kms/epochs/served-record.js';
-import { hashesOf, type PublicRoots } from '../../kms/keys/keyring.js';
-import { activatedRoots } from '../../kms/audit/epoch-log-files.js';
-import { readServedRecord, servedRecordStore } from '../../kms/store/served-epochs-file.js';
-import { assertRootPair } from './root-pair.js';
+import type { KmsConfig } from '../../kms/config/kms-config.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { NOTHING_SERVED, ServedEpochs } from '../../kms/epochs/served-epochs.ts';
+import { mergedRecords } from '../../kms/epochs/served-record.ts';
+import { hashesOf, type PublicRoots } from '../../kms/keys/keyring.ts';
+import { activatedRoots } from '../../kms/audit/epoch-log-files.ts';
+import { readServedRecord, servedRecordStore } from '../../kms/store/served-epochs-file.ts';
+import { assertRootPair } from './root-pair.ts';
 
 /**
  * What the KMS of this configuration has served, by its record and by its audit logs. Changes nothing.

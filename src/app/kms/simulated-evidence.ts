@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
-import { readConfiguredText } from '../../lib/config/load-file.js';
-import { readHex } from '../../lib/encoding/hex.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { developmentBanner } from '../../simulator/banner.js';
-import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
-import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.js';
-import type { Log } from '../../lib/log/log.js';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.ts';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
+import { readHex } from '../../lib/encoding/hex.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { developmentBanner } from '../../simulator/banner.ts';
+import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.ts';
+import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 export interface DevelopmentEvidenceInputs {
   /** Unix seconds. */

@@ -1,14 +1,14 @@
-import type { AuthApiConfig } from '../../kms/config/auth-api-config.js';
-import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { describeChain } from '../../kms/config/chain-config.js';
-import { kmsWeakChoices } from '../../kms/config/weak-choices.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { RootKeys } from '../../kms/keys/root-keys.js';
-import { webhookAddress } from '../../kms/policy/webhook/webhook-address.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { locationOfKeys } from '../../kms/store/open-key-store.js';
-import type { Log } from '../../lib/log/log.js';
-import { logWeakChoices } from '../../daemon/config/weak-choices.js';
+import type { AuthApiConfig } from '../../kms/config/auth-api-config.ts';
+import type { KmsConfig } from '../../kms/config/kms-config.ts';
+import { describeChain } from '../../kms/config/chain-config.ts';
+import { kmsWeakChoices } from '../../kms/config/weak-choices.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { RootKeys } from '../../kms/keys/root-keys.ts';
+import { webhookAddress } from '../../kms/policy/webhook/webhook-address.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import { locationOfKeys } from '../../kms/store/open-key-store.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { logWeakChoices } from '../../daemon/config/weak-choices.ts';
 
 /** Logs the kind of policy, the weak choices, and settings that have no effect. */
 export function logSettings(config: KmsConfig, log: Log): void {

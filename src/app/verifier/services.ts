@@ -1,27 +1,27 @@
-import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
-import type { TrustRoots } from '../../attestation/trust-roots.js';
-import { logEnvironmentProxy } from '../../http/client/route.js';
-import { HttpClient } from '../../http/client/client.js';
-import { type Schedule, senderTurns } from '../../lib/async/sender-turns.js';
-import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
-import { LOOK_MS } from '../../lib/config/write-in-place.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { whyCacheUnwritable } from '../../lib/files/why-unwritable.js';
-import { type Log, SILENT } from '../../lib/log/log.js';
-import type { Metric } from '../../lib/metrics/metric.js';
-import { trustRoots } from '../../verifier/config/trust.js';
-import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
+import { VerifierCache } from '../../attestation/evidence/verifier-cache.ts';
+import type { TrustRoots } from '../../attestation/trust-roots.ts';
+import { logEnvironmentProxy } from '../../http/client/route.ts';
+import { HttpClient } from '../../http/client/client.ts';
+import { type Schedule, senderTurns } from '../../lib/async/sender-turns.ts';
+import { WatchedJsonFile } from '../../lib/config/watched-json-file.ts';
+import { LOOK_MS } from '../../lib/config/write-in-place.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { whyCacheUnwritable } from '../../lib/files/why-unwritable.ts';
+import { type Log, SILENT } from '../../lib/log/log.ts';
+import type { Metric } from '../../lib/metrics/metric.ts';
+import { trustRoots } from '../../verifier/config/trust.ts';
+import type { VerifierConfig } from '../../verifier/config/verifier-config.ts';
 import {
   type ImageParts,
   IMAGES_FORMAT,
   KnownImagesFile,
   NO_KNOWN_IMAGES,
-} from '../../verifier/images/known-images-file.js';
-import { NamedImages } from '../../verifier/images/named-images.js';
-import type { Judge } from '../../verifier/judge.js';
-import { VerdictMetrics } from '../../verifier/verdict-metrics.js';
-import { createCollateralSources } from '../collateral-sources.js';
-import { gpuAnswers } from './gpu-answers.js';
+} from '../../verifier/images/known-images-file.ts';
+import { NamedImages } from '../../verifier/images/named-images.ts';
+import type { Judge } from '../../verifier/judge.ts';
+import { VerdictMetrics } from '../../verifier/verdict-metrics.ts';
+import { createCollateralSources } from '../collateral-sources.ts';
+import { gpuAnswers } from './gpu-answers.ts';
 
 /** Ordinary evidence takes a few milliseconds. After longer work, others get as much of the main thread as it took. */
 export const verifierTurns = (): Schedule => senderTurns(1, { ordinaryMs: 5 });

@@ -1,20 +1,20 @@
-import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
-import { auditTo } from '../../http/call-log.js';
-import { loadConnectLibrary } from '../../http/connect/handler.js';
-import type { Listener } from '../../http/listen/listener.js';
-import { listenTcp } from '../../http/listen/tcp.js';
-import { createRequestHandler } from '../../http/request-handler.js';
-import { metricsUrl } from '../../http/rest/metrics-url.js';
-import { openapiUrl } from '../../http/rest/openapi-url.js';
-import { together, urls } from '../../http/rpcs.js';
-import { ListenError } from '../../lib/errors/listen-error.js';
-import { appVersionHeader, buildVersion } from '../../lib/files/build-version.js';
-import { SILENT } from '../../lib/log/log.js';
-import { metricsText } from '../../lib/metrics/metric.js';
-import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
-import { processExposition } from '../../verifier/handlers/process-exposition.js';
-import { VERIFIER_MOUNTS, verifierService } from '../../verifier/handlers/verifier.js';
-import { createVerifierServices, type VerifierOverrides, verifierTurns } from './services.js';
+import { ServerMetrics } from '../../daemon/telemetry/server-metrics.ts';
+import { auditTo } from '../../http/call-log.ts';
+import { loadConnectLibrary } from '../../http/connect/handler.ts';
+import type { Listener } from '../../http/listen/listener.ts';
+import { listenTcp } from '../../http/listen/tcp.ts';
+import { createRequestHandler } from '../../http/request-handler.ts';
+import { metricsUrl } from '../../http/rest/metrics-url.ts';
+import { openapiUrl } from '../../http/rest/openapi-url.ts';
+import { together, urls } from '../../http/rpcs.ts';
+import { ListenError } from '../../lib/errors/listen-error.ts';
+import { appVersionHeader, buildVersion } from '../../lib/files/build-version.ts';
+import { SILENT } from '../../lib/log/log.ts';
+import { metricsText } from '../../lib/metrics/metric.ts';
+import type { VerifierConfig } from '../../verifier/config/verifier-config.ts';
+import { processExposition } from '../../verifier/handlers/process-exposition.ts';
+import { VERIFIER_MOUNTS, verifierService } from '../../verifier/handlers/verifier.ts';
+import { createVerifierServices, type VerifierOverrides, verifierTurns } from './services.ts';
 
 /** Milliseconds that a call has beside the download of an image. Several collateral services may fail in that time. */
 const VERIFY_MS = 60_000;

@@ -1,17 +1,17 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { AppInfo } from '../../lib/x509/app-info-extension.js';
-import type { TcbFacts } from '../dcap/verify-quote.js';
-import { legacyDeviceIdOf } from '../evidence/legacy-device-id.js';
-import { appInfo } from '../evidence/measurements.js';
-import type { VerifiedAttestation } from '../evidence/verified.js';
-import { type Claim, claimOf, contraindicated } from './claim.js';
-import { enclaveClaims } from './enclave.js';
-import { nitroTpmClaims } from './nitro-tpm.js';
-import type { AppraisalPolicy, MeasurementLists } from './policy.js';
-import { snpGuestClaims } from './snp-guest.js';
-import { tcbClaims } from './tcb.js';
-import { trustDomainClaims } from './trust-domain.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { AppInfo } from '../../lib/x509/app-info-extension.ts';
+import type { TcbFacts } from '../dcap/verify-quote.ts';
+import { legacyDeviceIdOf } from '../evidence/legacy-device-id.ts';
+import { appInfo } from '../evidence/measurements.ts';
+import type { VerifiedAttestation } from '../evidence/verified.ts';
+import { type Claim, claimOf, contraindicated } from './claim.ts';
+import { enclaveClaims } from './enclave.ts';
+import { nitroTpmClaims } from './nitro-tpm.ts';
+import type { AppraisalPolicy, MeasurementLists } from './policy.ts';
+import { snpGuestClaims } from './snp-guest.ts';
+import { tcbClaims } from './tcb.ts';
+import { trustDomainClaims } from './trust-domain.ts';
 
 const FIELDS: readonly (keyof MeasurementLists)[] = ['osImageHash', 'mrSystem', 'mrAggregated', 'deviceId'];
 

@@ -1,15 +1,15 @@
-import type { QuoteVerdict } from '../dcap/verify-quote.js';
-import type { NsmDocument } from '../nitro/document.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import type { SnpVerdict } from '../sev-snp/verify.js';
-import { type Verdict, verdictOf } from './appraise.js';
-import { type Claim, claimOf } from './claim.js';
-import { enclaveClaims } from './enclave.js';
-import { nitroTpmClaims } from './nitro-tpm.js';
-import type { AppraisalPolicy } from './policy.js';
-import { snpGuestClaims } from './snp-guest.js';
-import { tcbClaims } from './tcb.js';
-import { trustDomainClaims } from './trust-domain.js';
+import type { QuoteVerdict } from '../dcap/verify-quote.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import type { SnpVerdict } from '../sev-snp/verify.ts';
+import { type Verdict, verdictOf } from './appraise.ts';
+import { type Claim, claimOf } from './claim.ts';
+import { enclaveClaims } from './enclave.ts';
+import { nitroTpmClaims } from './nitro-tpm.ts';
+import type { AppraisalPolicy } from './policy.ts';
+import { snpGuestClaims } from './snp-guest.ts';
+import { tcbClaims } from './tcb.ts';
+import { trustDomainClaims } from './trust-domain.ts';
 
 // Appraisal of evidence that came alone, without event log and configuration: it names no application.
 

@@ -1,4 +1,4 @@
-import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import type { AppraisalError } from '../../lib/errors/appraisal-error.ts';
 
 /**
  * Names of the claims in a verdict. Each means the same on every TEE:

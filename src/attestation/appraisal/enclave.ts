@@ -1,12 +1,12 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { nitroImageHash } from '../evidence/measurements.js';
-import { osImageHashOf } from '../evidence/vm-config.js';
-import type { NsmDocument } from '../nitro/document.js';
-import { isDebugEnclave } from '../nitro/verify.js';
-import { type Claim, claimOf, contraindicated } from './claim.js';
-import { UNSTATED_BY_AWS } from './nitro-tpm.js';
-import type { AppraisalPolicy } from './policy.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { nitroImageHash } from '../evidence/measurements.ts';
+import { osImageHashOf } from '../evidence/vm-config.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import { isDebugEnclave } from '../nitro/verify.ts';
+import { type Claim, claimOf, contraindicated } from './claim.ts';
+import { UNSTATED_BY_AWS } from './nitro-tpm.ts';
+import type { AppraisalPolicy } from './policy.ts';
 
 /**
  * VM configurations that name an enclave's image hash: the one in the evidence, and one given beside it; "" for none.

@@ -1,14 +1,14 @@
 // The image check on GCP (spec/platforms.md section 3). Google's vTPM measures the kernel image, but not all that selects
 // code. The TDX registers cover more, and can be compared only where an operator has listed them.
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { TpmEvent } from '../evidence/attestation.js';
-import { gcpUkiDigest } from '../launch/gcp-kernel.js';
-import { notVerifiable, otherImage } from '../launch/refusals.js';
-import type { TdReport } from '../tdx/quote.js';
-import { quotedPcr, replayPcr } from '../tpm/pcrs.js';
-import type { VerifiedTpmQuote } from '../tpm/verify.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { TpmEvent } from '../evidence/attestation.ts';
+import { gcpUkiDigest } from '../launch/gcp-kernel.ts';
+import { notVerifiable, otherImage } from '../launch/refusals.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import { quotedPcr, replayPcr } from '../tpm/pcrs.ts';
+import type { VerifiedTpmQuote } from '../tpm/verify.ts';
 import {
   type GcpLaunch,
   type ImageRules,
@@ -16,8 +16,8 @@ import {
   isTdxLaunch,
   type Launch,
   matchesTdxLaunch,
-} from './known-images.js';
-import type { ImageBasis, NamedImage } from './named-image.js';
+} from './known-images.ts';
+import type { ImageBasis, NamedImage } from './named-image.ts';
 
 export interface GcpEvidence {
   readonly report: Pick<TdReport, 'mrTd' | 'rtmrs'>;

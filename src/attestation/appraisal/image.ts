@@ -1,16 +1,16 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { TdxEvent } from '../evidence/attestation.js';
-import { nitroImageHash } from '../evidence/measurements.js';
-import { checkNitroTpmLaunch } from '../launch/nitro-tpm-launch.js';
-import { notVerifiable, otherImage } from '../launch/refusals.js';
-import { checkSnpLaunch } from '../launch/snp-launch.js';
-import { checkTdxLaunch, type Unchecked } from '../launch/tdx-launch.js';
-import type { NsmDocument } from '../nitro/document.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import type { TdReport } from '../tdx/quote.js';
-import { checkGcpImage, type GcpEvidence } from './gcp-image.js';
-import { type ImageRules, isTdxLaunch, type KnownImages, matchesTdxLaunch, type SnpLaunch } from './known-images.js';
-import type { ImageBasis, NamedImage } from './named-image.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { TdxEvent } from '../evidence/attestation.ts';
+import { nitroImageHash } from '../evidence/measurements.ts';
+import { checkNitroTpmLaunch } from '../launch/nitro-tpm-launch.ts';
+import { notVerifiable, otherImage } from '../launch/refusals.ts';
+import { checkSnpLaunch } from '../launch/snp-launch.ts';
+import { checkTdxLaunch, type Unchecked } from '../launch/tdx-launch.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import { checkGcpImage, type GcpEvidence } from './gcp-image.ts';
+import { type ImageRules, isTdxLaunch, type KnownImages, matchesTdxLaunch, type SnpLaunch } from './known-images.ts';
+import type { ImageBasis, NamedImage } from './named-image.ts';
 
 export interface CheckedImage {
   readonly basis: ImageBasis;

@@ -1,6 +1,6 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { TdxLaunchRules } from '../launch/tdx-launch.js';
-import type { TdReport } from '../tdx/quote.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { TdxLaunchRules } from '../launch/tdx-launch.ts';
+import type { TdReport } from '../tdx/quote.ts';
 
 /** Launch measurements of an OS image on one machine shape of plain TDX; 48 bytes each, lower-case hex. */
 export interface TdxLaunch {

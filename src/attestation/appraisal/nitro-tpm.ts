@@ -1,4 +1,4 @@
-import { type Claim, claimOf } from './claim.js';
+import { type Claim, claimOf } from './claim.ts';
 
 export const UNSTATED_BY_AWS = ['page-removal-hidden', 'tcb-status', 'advisories', 'tcb-evaluation-number'] as const;
 

@@ -1,4 +1,4 @@
-import { TCB_STATUSES } from '../dcap/tcb-status.js';
+import { TCB_STATUSES } from '../dcap/tcb-status.ts';
 
 /** Accepted values, lower-case hex as in BootInfo; null accepts any value. */
 export interface MeasurementLists {

@@ -1,9 +1,9 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { SnpFirmware } from '../sev-snp/firmware.js';
-import { isDebugGuest } from '../sev-snp/guest-policy.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import { type Claim, claimOf, contraindicated } from './claim.js';
-import type { AppraisalPolicy } from './policy.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { SnpFirmware } from '../sev-snp/firmware.ts';
+import { isDebugGuest } from '../sev-snp/guest-policy.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import { type Claim, claimOf, contraindicated } from './claim.ts';
+import type { AppraisalPolicy } from './policy.ts';
 
 type SnpFirmwareFinding = Pick<SnpFirmware, 'tcbProblem'> & { readonly tcbStatus: string };
 

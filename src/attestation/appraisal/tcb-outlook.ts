@@ -1,11 +1,11 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { CheckedCollateral } from '../dcap/checked-collateral.js';
-import { isEarly, STANDARD_UPDATE_DELAY } from '../dcap/tcb-recovery.js';
-import { acceptsStatus } from '../dcap/tcb-status.js';
-import { verifyQuoteWith } from '../dcap/verify-quote.js';
-import type { Quote } from '../tdx/quote.js';
-import type { AppraisalPolicy } from './policy.js';
-import { graceEnd, tcbClaims, type TcbFinding } from './tcb.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { CheckedCollateral } from '../dcap/checked-collateral.ts';
+import { isEarly, STANDARD_UPDATE_DELAY } from '../dcap/tcb-recovery.ts';
+import { acceptsStatus } from '../dcap/tcb-status.ts';
+import { verifyQuoteWith } from '../dcap/verify-quote.ts';
+import type { Quote } from '../tdx/quote.ts';
+import type { AppraisalPolicy } from './policy.ts';
+import { graceEnd, tcbClaims, type TcbFinding } from './tcb.ts';
 
 /** Why and when a machine that is accepted today will be refused, unless its host is updated. */
 export interface TcbOutlook {

@@ -1,5 +1,5 @@
-import { FormatError } from '../../lib/errors/format-error.js';
-import type { TcbPolicy } from '../verdict/options.js';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import type { TcbPolicy } from '../verdict/options.ts';
 
 type Rule = readonly [holds: (value: unknown) => boolean, wanted: string];
 

@@ -1,9 +1,9 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { behindText } from '../dcap/components-behind.js';
-import { acceptsStatus, needsConfiguration } from '../dcap/tcb-status.js';
-import type { TcbFacts } from '../dcap/verify-quote.js';
-import { type Claim, claimOf, contraindicated } from './claim.js';
-import type { AppraisalPolicy } from './policy.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { behindText } from '../dcap/components-behind.ts';
+import { acceptsStatus, needsConfiguration } from '../dcap/tcb-status.ts';
+import type { TcbFacts } from '../dcap/verify-quote.ts';
+import { type Claim, claimOf, contraindicated } from './claim.ts';
+import type { AppraisalPolicy } from './policy.ts';
 
 /** TCB status of a platform, as verification found it. */
 export interface TcbFinding {

@@ -1,6 +1,6 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { TdReport } from '../tdx/quote.js';
-import { type Claim, claimOf, contraindicated } from './claim.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import { type Claim, claimOf, contraindicated } from './claim.ts';
 
 /** TD_ATTRIBUTES: DEBUG is bit 0, SEPT_VE_DISABLE bit 28 (Intel TDX module specification). */
 const DEBUG = 1;

@@ -1,16 +1,16 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { verifySignature } from '../../lib/x509/signature.js';
-import { type CollateralRequest, type QuoteCollateral, sharedCollateral } from '../collateral.js';
-import { pckCaOf } from '../tdx/pck-extension.js';
-import { checkCollateral, type CheckedCollateral } from './checked-collateral.js';
-import { parseQeIdentity } from './qe-identity.js';
-import { readChain } from './signed-document.js';
-import { parseTcbInfo } from './tcb-info.js';
-import type { CheckedAnchor } from './trust-anchor.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { verifySignature } from '../../lib/x509/signature.ts';
+import { type CollateralRequest, type QuoteCollateral, sharedCollateral } from '../collateral.ts';
+import { pckCaOf } from '../tdx/pck-extension.ts';
+import { checkCollateral, type CheckedCollateral } from './checked-collateral.ts';
+import { parseQeIdentity } from './qe-identity.ts';
+import { readChain } from './signed-document.ts';
+import { parseTcbInfo } from './tcb-info.ts';
+import type { CheckedAnchor } from './trust-anchor.ts';
 
 /** Collateral whose signatures are all valid, with its parsed contents. */
 export interface AcceptedCollateral extends Pick<CheckedCollateral, 'tcbInfo' | 'qeIdentity' | 'validUntil'> {

@@ -1,8 +1,8 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../collateral.js';
-import type { RecordedAnswer } from '../recording.js';
-import { pccsTargets } from './pccs-answers.js';
-import { answerOfPckChain } from './pck-answers.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../collateral.ts';
+import type { RecordedAnswer } from '../recording.ts';
+import { pccsTargets } from './pccs-answers.ts';
+import { answerOfPckChain } from './pck-answers.ts';
 
 type Answer = Omit<RecordedAnswer, 'target'>;
 

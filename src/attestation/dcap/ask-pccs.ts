@@ -1,4 +1,4 @@
-import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
+import type { CollateralRequest, QuoteCollateral } from '../collateral.ts';
 import {
   assembleCollateral,
   assembleCommonParts,
@@ -9,7 +9,7 @@ import {
   type PccsTargets,
   pccsTargets,
   rootCrlLocation,
-} from './pccs-answers.js';
+} from './pccs-answers.ts';
 
 /** A public service that answers like Intel's. */
 export const DEFAULT_PCCS_URL = 'https://pccs.phala.network';

@@ -1,12 +1,12 @@
-import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
-import { equalBytes, latin1 } from '../../lib/encoding/bytes.js';
-import { assertAllWithin } from '../../lib/x509/time-window.js';
-import type { QuoteAuth } from '../tdx/quote-auth.js';
-import type { CheckedCollateral } from './checked-collateral.js';
-import { type CheckedPck, checkPck } from './pck-chain.js';
-import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.js';
-import { checkQuotingEnclave } from './qe-report.js';
-import type { TcbJudgement } from './tcb-status.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.ts';
+import { equalBytes, latin1 } from '../../lib/encoding/bytes.ts';
+import { assertAllWithin } from '../../lib/x509/time-window.ts';
+import type { QuoteAuth } from '../tdx/quote-auth.ts';
+import type { CheckedCollateral } from './checked-collateral.ts';
+import { type CheckedPck, checkPck } from './pck-chain.ts';
+import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.ts';
+import { checkQuotingEnclave } from './qe-report.ts';
+import type { TcbJudgement } from './tcb-status.ts';
 
 /** An attestation key certified by a genuine quoting enclave on a certified platform. */
 export interface CertifiedAttestationKey {

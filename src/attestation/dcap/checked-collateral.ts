@@ -1,12 +1,12 @@
-import type { VerifiedPath } from '../../lib/x509/path.js';
-import { earliestEnd, type TimeWindow } from '../../lib/x509/time-window.js';
-import type { CertificateMemory } from '../certificate-memory.js';
-import type { QuoteCollateral } from '../collateral.js';
-import type { CommonParts } from './pccs-answers.js';
-import { parseQeIdentity, type QeIdentity } from './qe-identity.js';
-import { checkSignedDocument } from './signed-document.js';
-import { parseTcbInfo, type TcbInfo } from './tcb-info.js';
-import { checkAnchor, type CheckedAnchor } from './trust-anchor.js';
+import type { VerifiedPath } from '../../lib/x509/path.ts';
+import { earliestEnd, type TimeWindow } from '../../lib/x509/time-window.ts';
+import type { CertificateMemory } from '../certificate-memory.ts';
+import type { QuoteCollateral } from '../collateral.ts';
+import type { CommonParts } from './pccs-answers.ts';
+import { parseQeIdentity, type QeIdentity } from './qe-identity.ts';
+import { checkSignedDocument } from './signed-document.ts';
+import { parseTcbInfo, type TcbInfo } from './tcb-info.ts';
+import { checkAnchor, type CheckedAnchor } from './trust-anchor.ts';
 
 /**
  * Parsed, immutable collateral whose signatures are valid under one root; serves any number of quotes. Its validity in

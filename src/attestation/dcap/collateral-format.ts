@@ -1,7 +1,7 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { QuoteCollateral } from '../collateral.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import type { QuoteCollateral } from '../collateral.ts';
 
 /** Longest accepted text; has room for a few PCK revocation lists with thousands of entries. */
 const MAX_TEXT_LENGTH = 8 << 20;

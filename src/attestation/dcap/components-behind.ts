@@ -1,11 +1,11 @@
 // Names the parts of a machine that keep it from a better TCB status, so that its operator knows what to update.
-import { perObject } from '../../lib/async/per-object.js';
-import type { PckExtension } from '../tdx/pck-extension.js';
-import type { TdReport } from '../tdx/quote.js';
-import type { SgxReport } from '../tdx/sgx-report.js';
-import { type ComponentNames, componentNames, type IsvTcbLevel, type TcbInfo, type TcbLevel } from './tcb-info.js';
-import { LEVEL_STATUSES, type TcbJudgement } from './tcb-status.js';
-import { hasModuleIdentity, moduleIdentity } from './tdx-module.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import type { PckExtension } from '../tdx/pck-extension.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import type { SgxReport } from '../tdx/sgx-report.ts';
+import { type ComponentNames, componentNames, type IsvTcbLevel, type TcbInfo, type TcbLevel } from './tcb-info.ts';
+import { LEVEL_STATUSES, type TcbJudgement } from './tcb-status.ts';
+import { hasModuleIdentity, moduleIdentity } from './tdx-module.ts';
 
 const namesOf = perObject(({ text }: TcbInfo): ComponentNames => componentNames(text));
 

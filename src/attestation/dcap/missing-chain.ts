@@ -1,16 +1,16 @@
 // Quotes of certification types 2 and 3 have an encrypted platform id (PPID) in place of their PCK chain. No signature
 // covers that id, and it differs each time it is encrypted. So it only helps to find a chain: a chain belongs to a
 // quote when its key signed the QE report.
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import type { PckChainRequest } from '../collateral.js';
-import type { Quote } from '../tdx/quote.js';
-import { PCK_CHAIN } from '../tdx/quote-auth.js';
-import { verifyRawP256 } from './raw-p256.js';
-import { readChain } from './signed-document.js';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import type { PckChainRequest } from '../collateral.ts';
+import type { Quote } from '../tdx/quote.ts';
+import { PCK_CHAIN } from '../tdx/quote-auth.ts';
+import { verifyRawP256 } from './raw-p256.ts';
+import { readChain } from './signed-document.ts';
 
 /** Without that library a host signs with a key that Intel has usually not certified, so no lookup helps. */
 export const INSTALL_PROVIDER =

@@ -1,12 +1,12 @@
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { revocationListUrl } from '../../lib/x509/aia-urls.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
-import type { RecordedAnswer } from '../recording.js';
-import { jsonMemberText } from '../../lib/encoding/json-member.js';
+import { hex, parseHex } from '../../lib/encoding/hex.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { revocationListUrl } from '../../lib/x509/aia-urls.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import type { CollateralRequest, QuoteCollateral } from '../collateral.ts';
+import type { RecordedAnswer } from '../recording.ts';
+import { jsonMemberText } from '../../lib/encoding/json-member.ts';
 
 /** An HTTP answer. Header names in any case, values as received (issuer chains are percent-encoded PEM). */
 export type PccsAnswer = Pick<RecordedAnswer, 'status' | 'headers' | 'body'>;

@@ -1,4 +1,4 @@
-import { FormatError } from '../../lib/errors/format-error.js';
+import { FormatError } from '../../lib/errors/format-error.ts';
 
 /**
  * The pin in the address of a PCCS, `https://host:8081#sha256=<fingerprint>`: the SHA-256 of its TLS certificate in

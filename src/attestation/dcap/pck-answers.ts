@@ -1,10 +1,10 @@
 // The PCK certificate of one host, as a PCCS serves it (notes/attestation.md section 6.6).
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { PckChainRequest } from '../collateral.js';
-import type { RecordedAnswer } from '../recording.js';
-import type { PccsGet } from './ask-pccs.js';
-import { INSTALL_PROVIDER, isChainOf, MAX_CHAINS_OF_HOST, plainChain } from './missing-chain.js';
-import { chainHeader, isSuccess, type PccsAnswer, pccsBase } from './pccs-answers.js';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import type { PckChainRequest } from '../collateral.ts';
+import type { RecordedAnswer } from '../recording.ts';
+import type { PccsGet } from './ask-pccs.ts';
+import { INSTALL_PROVIDER, isChainOf, MAX_CHAINS_OF_HOST, plainChain } from './missing-chain.ts';
+import { chainHeader, isSuccess, type PccsAnswer, pccsBase } from './pccs-answers.ts';
 
 const PATH = '/sgx/certification/v4/pckcert';
 const ISSUER_CHAIN = 'SGX-PCK-Certificate-Issuer-Chain';

@@ -1,19 +1,19 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { equalBytes, latin1 } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { isSignedBy } from '../../lib/x509/signature.js';
-import { assertAllWithin, type TimeWindow } from '../../lib/x509/time-window.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
-import type { CollateralRequest } from '../collateral.js';
-import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf, type PckExtension } from '../tdx/pck-extension.js';
-import { type CertificationData, PCK_CHAIN } from '../tdx/quote-auth.js';
-import { type Quote, TEE_TYPE_TDX } from '../tdx/quote.js';
-import type { CheckedCollateral } from './checked-collateral.js';
-import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.js';
-import { pathTo, readChain } from './signed-document.js';
-import { verifyEvidencePath } from '../evidence-path.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { equalBytes, latin1 } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { isSignedBy } from '../../lib/x509/signature.ts';
+import { assertAllWithin, type TimeWindow } from '../../lib/x509/time-window.ts';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.ts';
+import type { CollateralRequest } from '../collateral.ts';
+import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf, type PckExtension } from '../tdx/pck-extension.ts';
+import { type CertificationData, PCK_CHAIN } from '../tdx/quote-auth.ts';
+import { type Quote, TEE_TYPE_TDX } from '../tdx/quote.ts';
+import type { CheckedCollateral } from './checked-collateral.ts';
+import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.ts';
+import { pathTo, readChain } from './signed-document.ts';
+import { verifyEvidencePath } from '../evidence-path.ts';
 
 const PEM_END = '-----END CERTIFICATE-----';
 /** Length of the lookup key, in characters. */

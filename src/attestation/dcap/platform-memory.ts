@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { perObject } from '../../lib/async/per-object.js';
-import type { CheckedCollateral } from './checked-collateral.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import type { CheckedCollateral } from './checked-collateral.ts';
 
 /** Number of platforms to remember per collateral; each takes about 12 KiB. */
 const REMEMBERED = { capacity: 256, maxKeyLength: 128 };

@@ -1,4 +1,4 @@
-import { type DocumentHeader, type IsvTcbLevel, parseDocument, parseIsvLevels } from './tcb-info.js';
+import { type DocumentHeader, type IsvTcbLevel, parseDocument, parseIsvLevels } from './tcb-info.ts';
 
 /** Intel's requirements for a quoting enclave (notes/attestation.md section 6.5). */
 export interface QeIdentity extends DocumentHeader {

@@ -1,15 +1,15 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
-import type { QuoteAuth } from '../tdx/quote-auth.js';
-import { isDebugEnclave, type SgxReport } from '../tdx/sgx-report.js';
-import { behindText, quotingEnclaveBehind } from './components-behind.js';
-import { maskedEqual } from './masked-equal.js';
-import type { QeIdentity } from './qe-identity.js';
-import { verifyRawP256 } from './raw-p256.js';
-import { judgementOf } from './tcb-recovery.js';
-import type { TcbJudgement } from './tcb-status.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.ts';
+import type { QuoteAuth } from '../tdx/quote-auth.ts';
+import { isDebugEnclave, type SgxReport } from '../tdx/sgx-report.ts';
+import { behindText, quotingEnclaveBehind } from './components-behind.ts';
+import { maskedEqual } from './masked-equal.ts';
+import type { QeIdentity } from './qe-identity.ts';
+import { verifyRawP256 } from './raw-p256.ts';
+import { judgementOf } from './tcb-recovery.ts';
+import type { TcbJudgement } from './tcb-status.ts';
 
 /** Intel allows any length, but every quoting enclave in use writes 32 bytes (trap T30). */
 const QE_AUTH_DATA_LENGTH = 32;

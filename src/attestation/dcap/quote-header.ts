@@ -1,6 +1,6 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Quote, TEE_TYPE_SGX, TEE_TYPE_TDX } from '../tdx/quote.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { type Quote, TEE_TYPE_SGX, TEE_TYPE_TDX } from '../tdx/quote.ts';
 
 /** Vendor id of Intel's quoting enclaves. */
 const INTEL_QE_VENDOR_ID = '939a7233f79c4ca9940a0db3957f0607';

@@ -1,17 +1,17 @@
-import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { PKIX_OID } from '../../lib/x509/oids.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { pemOf } from './pck-chain.js';
-import { checkKeyBinding, checkQeReport } from './qe-report.js';
-import { checkHeader } from './quote-header.js';
-import { verifyRawP256 } from './raw-p256.js';
-import type { Quote } from '../tdx/quote.js';
-import { earliestEnd } from '../../lib/x509/time-window.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
-import { isOfOtherRoot, verifyEvidencePath } from '../evidence-path.js';
-import { lacksPckChain } from './missing-chain.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { PKIX_OID } from '../../lib/x509/oids.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { pemOf } from './pck-chain.ts';
+import { checkKeyBinding, checkQeReport } from './qe-report.ts';
+import { checkHeader } from './quote-header.ts';
+import { verifyRawP256 } from './raw-p256.ts';
+import type { Quote } from '../tdx/quote.ts';
+import { earliestEnd } from '../../lib/x509/time-window.ts';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.ts';
+import { isOfOtherRoot, verifyEvidencePath } from '../evidence-path.ts';
+import { lacksPckChain } from './missing-chain.ts';
 
 const MAX_CHAIN = 8;
 

@@ -1,5 +1,5 @@
-import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.ts';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.ts';
 
 /**
  * True when `signature` (r‖s, 64 bytes) is `key`'s ECDSA signature over the SHA-256 of `data`; false for any other kind

@@ -1,9 +1,9 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { type CollateralGetter, collateralKey, type CollateralRequest, type QuoteCollateral } from '../collateral.js';
-import { assembleCollateral, isSuccess, type PccsAnswer, pccsTargets, rootCrlLocation } from './pccs-answers.js';
-import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
-import { chainOfHost, type HostChain, recordedChains } from './pck-answers.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { type CollateralGetter, collateralKey, type CollateralRequest, type QuoteCollateral } from '../collateral.ts';
+import { assembleCollateral, isSuccess, type PccsAnswer, pccsTargets, rootCrlLocation } from './pccs-answers.ts';
+import { parseRecording, type RecordedAnswer, targetOf } from '../recording.ts';
+import { chainOfHost, type HostChain, recordedChains } from './pck-answers.ts';
 
 /**
  * Collateral from recorded HTTP answers, for machines without access to a collateral service: a JSON list of {"url",

@@ -1,9 +1,9 @@
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import { type CollateralGetter, collateralKey, type CollateralRequest, type QuoteCollateral } from '../collateral.js';
-import { isRecordingText, parseRecording } from '../recording.js';
-import { pckCaOf } from '../tdx/pck-extension.js';
-import { parseTcbInfo } from './tcb-info.js';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { parseCrl } from '../../lib/x509/crl.ts';
+import { type CollateralGetter, collateralKey, type CollateralRequest, type QuoteCollateral } from '../collateral.ts';
+import { isRecordingText, parseRecording } from '../recording.ts';
+import { pckCaOf } from '../tdx/pck-extension.ts';
+import { parseTcbInfo } from './tcb-info.ts';
 
 /** DCAP collateral with the platform that it is for. */
 export type CollateralSet = readonly [CollateralRequest, QuoteCollateral];

@@ -1,12 +1,12 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { PKIX_OID } from '../../lib/x509/oids.js';
-import { type PathRequest, type VerifiedPath, verifyPath } from '../../lib/x509/path.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { assertWithin, type TimeWindow } from '../../lib/x509/time-window.js';
-import { verifyRawP256 } from './raw-p256.js';
-import type { CheckedAnchor } from './trust-anchor.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { PKIX_OID } from '../../lib/x509/oids.ts';
+import { type PathRequest, type VerifiedPath, verifyPath } from '../../lib/x509/path.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { assertWithin, type TimeWindow } from '../../lib/x509/time-window.ts';
+import { verifyRawP256 } from './raw-p256.ts';
+import type { CheckedAnchor } from './trust-anchor.ts';
 
 /** Real chains have two or three certificates. */
 const MAX_CHAIN = 8;

@@ -1,6 +1,6 @@
-import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
-import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.js';
-import { isLevelStatus, type TcbJudgement } from './tcb-status.js';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.ts';
+import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.ts';
+import { isLevelStatus, type TcbJudgement } from './tcb-status.ts';
 
 /** One TCB level: the minimum versions for a status. */
 export interface TcbLevel extends TcbJudgement {

@@ -1,13 +1,13 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { PckExtension } from '../tdx/pck-extension.js';
-import type { TdReport } from '../tdx/quote.js';
-import type { SgxReport } from '../tdx/sgx-report.js';
-import type { TcbInfo } from './tcb-info.js';
-import { judgementOf } from './tcb-recovery.js';
-import type { TcbJudgement } from './tcb-status.js';
-import { hasModuleIdentity } from './tdx-module.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { PckExtension } from '../tdx/pck-extension.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import type { SgxReport } from '../tdx/sgx-report.ts';
+import type { TcbInfo } from './tcb-info.ts';
+import { judgementOf } from './tcb-recovery.ts';
+import type { TcbJudgement } from './tcb-status.ts';
+import { hasModuleIdentity } from './tdx-module.ts';
 
 const COMPONENTS = 16;
 

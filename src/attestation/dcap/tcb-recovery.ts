@@ -1,4 +1,4 @@
-import { isOutOfDate, type TcbJudgement } from './tcb-status.js';
+import { isOutOfDate, type TcbJudgement } from './tcb-status.ts';
 
 const DAY = 86_400;
 /** Intel publishes a TCB recovery at once with `update=early`, and twelve months later in the standard collateral. */

@@ -1,9 +1,9 @@
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { TdReport } from '../tdx/quote.js';
-import { isDebugEnclave, type SgxReport } from '../tdx/sgx-report.js';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import { isDebugEnclave, type SgxReport } from '../tdx/sgx-report.ts';
 
 const bits = (...numbers: number[]): bigint => numbers.reduce((mask, bit) => mask | (1n << BigInt(bit)), 0n);
 

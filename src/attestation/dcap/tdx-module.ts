@@ -1,10 +1,10 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { TdReport } from '../tdx/quote.js';
-import { maskedEqual } from './masked-equal.js';
-import type { TcbInfo, TdxModule, TdxModuleIdentity } from './tcb-info.js';
-import { judgementOf } from './tcb-recovery.js';
-import type { TcbJudgement } from './tcb-status.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import { maskedEqual } from './masked-equal.ts';
+import type { TcbInfo, TdxModule, TdxModuleIdentity } from './tcb-info.ts';
+import { judgementOf } from './tcb-recovery.ts';
+import type { TcbJudgement } from './tcb-status.ts';
 
 /**
  * Checks that Intel signed the TDX module, and finds its TCB level: step 11 of notes/attestation.md section 6.3.

@@ -1,13 +1,13 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { RevocationChecker } from '../../lib/x509/revocation.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
-import { CertificateMemory, parseAnchor } from '../certificate-memory.js';
-import type { QuoteCollateral } from '../collateral.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { parseCrl } from '../../lib/x509/crl.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { RevocationChecker } from '../../lib/x509/revocation.ts';
+import type { TimeWindow } from '../../lib/x509/time-window.ts';
+import { CertificateMemory, parseAnchor } from '../certificate-memory.ts';
+import type { QuoteCollateral } from '../collateral.ts';
 
 /** The root with its checked revocation status, and the revocation lists for all paths under it. */
 export interface CheckedAnchor {

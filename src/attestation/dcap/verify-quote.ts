@@ -1,18 +1,18 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { assertAllWithin, earliestEnd } from '../../lib/x509/time-window.js';
-import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
-import type { SgxReport } from '../tdx/sgx-report.js';
-import type { CheckedCollateral } from './checked-collateral.js';
-import { checkAttestationKey } from './certified-attestation-key.js';
-import { behindText, platformBehind, quotingEnclaveBehind } from './components-behind.js';
-import type { QeIdentity } from './qe-identity.js';
-import { checkHeader } from './quote-header.js';
-import { checkSignedByKey } from './quote-signatures.js';
-import { checkAttributes } from './td-attributes.js';
-import { judgePlatform } from './tcb-level.js';
-import { mergeStatus, statusSinceLaunch, type TcbJudgement, type TcbStatus } from './tcb-status.js';
-import { judgeTdxModule } from './tdx-module.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { assertAllWithin, earliestEnd } from '../../lib/x509/time-window.ts';
+import { parseQuote, type Quote, type TdReport } from '../tdx/quote.ts';
+import type { SgxReport } from '../tdx/sgx-report.ts';
+import type { CheckedCollateral } from './checked-collateral.ts';
+import { checkAttestationKey } from './certified-attestation-key.ts';
+import { behindText, platformBehind, quotingEnclaveBehind } from './components-behind.ts';
+import type { QeIdentity } from './qe-identity.ts';
+import { checkHeader } from './quote-header.ts';
+import { checkSignedByKey } from './quote-signatures.ts';
+import { checkAttributes } from './td-attributes.ts';
+import { judgePlatform } from './tcb-level.ts';
+import { mergeStatus, statusSinceLaunch, type TcbJudgement, type TcbStatus } from './tcb-status.ts';
+import { judgeTdxModule } from './tdx-module.ts';
 
 /** Date and edition of a TCB status. */
 export interface TcbFacts {

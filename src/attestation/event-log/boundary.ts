@@ -1,4 +1,4 @@
-import type { RuntimeEvent } from '../evidence/attestation.js';
+import type { RuntimeEvent } from '../evidence/attestation.ts';
 
 /** Last event of the boot-time measurement (notes/attestation.md section 2.4). */
 export const BOOT_MR_DONE = 'boot-mr-done';

@@ -1,7 +1,7 @@
-import type { TdxEvent } from '../evidence/attestation.js';
-import { MAX_OWN_EVENTS } from './limits.js';
-import { malformedLog } from './log-error.js';
-import { TcgLogReader, type TcgRecord } from './tcg-log.js';
+import type { TdxEvent } from '../evidence/attestation.ts';
+import { MAX_OWN_EVENTS } from './limits.ts';
+import { malformedLog } from './log-error.ts';
+import { TcgLogReader, type TcgRecord } from './tcg-log.ts';
 
 const END_MARK = 0xffff_ffff;
 

@@ -1,8 +1,8 @@
-import { parseHex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { isKnownProvider, KEY_PROVIDERS, providerMeasuredAs } from '../key-providers.js';
+import { parseHex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { isKnownProvider, KEY_PROVIDERS, providerMeasuredAs } from '../key-providers.ts';
 
 /** The root CA key of the KMS that a `key-provider` event names; null for any other provider. */
 export function kmsRootIn(payload: Uint8Array | string): Uint8Array | null {

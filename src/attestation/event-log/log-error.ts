@@ -1,5 +1,5 @@
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** @throws VerificationError EVENT_LOG_MALFORMED, always. */
 export function malformedLog(what: string, options?: { readonly cause?: unknown }): never {

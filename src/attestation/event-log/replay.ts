@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
-import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
-import { type EventHash, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.js';
+import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.ts';
+import { type EventHash, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.ts';
 
 const SIZES: Readonly<Record<EventHash, number>> = { sha384: 48, sha256: 32 };
 

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
-import { hex } from '../../lib/encoding/hex.js';
-import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.ts';
 
 /** Event type of all run-time events, V1 and V2 alike (notes/attestation.md section 2.3). */
 export const RUNTIME_EVENT_TYPE = 0x0800_0001;

@@ -1,8 +1,8 @@
-import { parseBase64 } from '../../lib/encoding/base64.js';
-import type { RuntimeEvent } from '../evidence/attestation.js';
-import { MAX_OWN_EVENTS, MAX_LOG_CHARS } from './limits.js';
-import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
+import { parseBase64 } from '../../lib/encoding/base64.ts';
+import type { RuntimeEvent } from '../evidence/attestation.ts';
+import { MAX_OWN_EVENTS, MAX_LOG_CHARS } from './limits.ts';
+import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
 
 /**
  * One line of `/run/log/dstack/runtime_events.log` with its newline. The payload is padded base64 (in the TDX event log

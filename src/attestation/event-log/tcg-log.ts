@@ -1,5 +1,5 @@
-import { ByteReader } from '../../lib/encoding/byte-reader.js';
-import { malformedLog } from './log-error.js';
+import { ByteReader } from '../../lib/encoding/byte-reader.ts';
+import { malformedLog } from './log-error.ts';
 
 /** Largest count or length in a log (notes/attestation.md section 2.1). */
 const MAX_FIELD = 65_536;

@@ -1,10 +1,10 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
-import type { TdxEvent } from '../evidence/attestation.js';
-import { MAX_ATTESTATION_BYTES, MAX_EVENTS } from '../wire/limits.js';
-import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
+import type { TdxEvent } from '../evidence/attestation.ts';
+import { MAX_ATTESTATION_BYTES, MAX_EVENTS } from '../wire/limits.ts';
+import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.ts';
 
 const MAX_U32 = 0xffff_ffff;
 

@@ -1,7 +1,7 @@
-import type { TpmEvent } from '../evidence/attestation.js';
-import { MAX_OWN_EVENTS } from './limits.js';
-import { malformedLog } from './log-error.js';
-import { TcgLogReader } from './tcg-log.js';
+import type { TpmEvent } from '../evidence/attestation.ts';
+import { MAX_OWN_EVENTS } from './limits.ts';
+import { malformedLog } from './log-error.ts';
+import { TcgLogReader } from './tcg-log.ts';
 
 /** Some firmware ends its log with this mark, other firmware has none (notes/attestation.md section 2.5, trap T25). */
 const END_MARK = 0xffff_ffff;

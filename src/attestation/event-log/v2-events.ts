@@ -1,7 +1,7 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { TdxEvent } from '../evidence/attestation.js';
-import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { TdxEvent } from '../evidence/attestation.ts';
+import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.ts';
 
 /**
  * Checks digest and preimage of V2 run-time events against their content. Both are redundant and may have been

@@ -1,8 +1,8 @@
-import { claims } from '../event-log/boundary.js';
-import { malformedLog } from '../event-log/log-error.js';
-import type { RuntimeEvent } from './attestation.js';
-import { measuredEvents } from './measured-events.js';
-import type { VerifiedAttestation } from './verified.js';
+import { claims } from '../event-log/boundary.ts';
+import { malformedLog } from '../event-log/log-error.ts';
+import type { RuntimeEvent } from './attestation.ts';
+import { measuredEvents } from './measured-events.ts';
+import type { VerifiedAttestation } from './verified.ts';
 
 const PAYLOAD_BYTES = 4;
 

@@ -1,8 +1,8 @@
-import { decodeSentEvidence, isSent, type SentEvidence } from '../ra-tls/sent-evidence.js';
-import type { Attestation } from './attestation.js';
-import type { VerifiedAttestation } from './verified.js';
-import { verifyAttestation, type VerifyOptions } from './verify.js';
-import { VerifierCache } from './verifier-cache.js';
+import { decodeSentEvidence, isSent, type SentEvidence } from '../ra-tls/sent-evidence.ts';
+import type { Attestation } from './attestation.ts';
+import type { VerifiedAttestation } from './verified.ts';
+import { verifyAttestation, type VerifyOptions } from './verify.ts';
+import { VerifierCache } from './verifier-cache.ts';
 
 /** Port: verifies evidence at the present time. */
 export interface AttestationVerifier {

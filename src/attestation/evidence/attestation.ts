@@ -1,4 +1,4 @@
-import type { TeeVariant } from '../tee-variant.js';
+import type { TeeVariant } from '../tee-variant.ts';
 
 /** One event of a boot or run-time log (notes/attestation.md section 2.2). */
 export interface TdxEvent {

@@ -1,10 +1,10 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { TeeVariant } from '../tee-variant.js';
-import { legacyDeviceIdOf } from './legacy-device-id.js';
-import { type GpusAtBoot, gpusAtBoot, measuredEvents } from './measured-events.js';
-import { type AppInfoOptions, appInfo } from './measurements.js';
-import type { VerifiedAttestation } from './verified.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { TeeVariant } from '../tee-variant.ts';
+import { legacyDeviceIdOf } from './legacy-device-id.ts';
+import { type GpusAtBoot, gpusAtBoot, measuredEvents } from './measured-events.ts';
+import { type AppInfoOptions, appInfo } from './measurements.ts';
+import type { VerifiedAttestation } from './verified.ts';
 
 /**
  * Input of a release policy, with keys in the order of the webhook's JSON. Byte fields are lower-case hex without

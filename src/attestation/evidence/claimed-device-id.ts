@@ -1,10 +1,10 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { claimedPpid } from '../dcap/pck-chain.js';
-import { parseNsmDocument } from '../nitro/document.js';
-import { parseSnpReport } from '../sev-snp/report.js';
-import { parseQuote } from '../tdx/quote.js';
-import type { PlatformEvidence } from './attestation.js';
-import { rawDeviceId } from './measurements.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { claimedPpid } from '../dcap/pck-chain.ts';
+import { parseNsmDocument } from '../nitro/document.ts';
+import { parseSnpReport } from '../sev-snp/report.ts';
+import { parseQuote } from '../tdx/quote.ts';
+import type { PlatformEvidence } from './attestation.ts';
+import { rawDeviceId } from './measurements.ts';
 
 /**
  * The device id that a verifier would compute, read from unverified evidence.

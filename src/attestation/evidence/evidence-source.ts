@@ -1,5 +1,5 @@
-import type { TeeVariant } from '../tee-variant.js';
-import type { Attestation, RuntimeEvent } from './attestation.js';
+import type { TeeVariant } from '../tee-variant.ts';
+import type { Attestation, RuntimeEvent } from './attestation.ts';
 
 /** Arguments of an NSM attestation request; published AWS limits: 512, 512 and 1024 bytes. */
 export interface NsmRequest {

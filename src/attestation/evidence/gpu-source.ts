@@ -1,4 +1,4 @@
-import type { EvidenceOptions } from './evidence-source.js';
+import type { EvidenceOptions } from './evidence-source.ts';
 
 /** Evidence of the GPUs of one vendor (notes/guest-api-v1.md section 8). */
 export interface GpuEvidence {

@@ -1,6 +1,6 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { PlatformClaims } from './verified.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { PlatformClaims } from './verified.ts';
 
 /**
  * Before dstack 0.6, the device id of a Nitro Enclave was the hash of its module id up to the first dash. For AWS's ids,

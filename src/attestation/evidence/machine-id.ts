@@ -1,6 +1,6 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { rawDeviceId } from './measurements.js';
-import type { PlatformClaims } from './verified.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { rawDeviceId } from './measurements.ts';
+import type { PlatformClaims } from './verified.ts';
 
 /**
  * The machine under the workload, as its vendor signs it. On AWS it is the EC2 instance, `i-0123…` of the module id

@@ -1,8 +1,8 @@
-import { unlessRefused } from '../../lib/errors/verification-error.js';
-import { gpuBootEvent } from '../gpu/boot-event.js';
-import type { GpuAtBoot } from '../gpu/boot-record.js';
-import type { RuntimeEvent } from './attestation.js';
-import type { VerifiedAttestation } from './verified.js';
+import { unlessRefused } from '../../lib/errors/verification-error.ts';
+import { gpuBootEvent } from '../gpu/boot-event.ts';
+import type { GpuAtBoot } from '../gpu/boot-record.ts';
+import type { RuntimeEvent } from './attestation.ts';
+import type { VerifiedAttestation } from './verified.ts';
 
 /** True where the hardware measures run-time events. On SEV-SNP and in enclaves they are the host's word. */
 export function measuresEvents({ platform }: Pick<VerifiedAttestation, 'platform'>): boolean {

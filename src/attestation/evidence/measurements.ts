@@ -1,20 +1,20 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import type { AppInfo } from '../../lib/x509/app-info-extension.js';
-import { BOOT_MR_DONE, claim, claims } from '../event-log/boundary.js';
-import { malformedLog } from '../event-log/log-error.js';
-import { replayRuntimeEvents } from '../event-log/replay.js';
-import { MAX_INIT_SCRIPTS } from '../launch/compose-digests.js';
-import { type NsmDocument, parseNsmDocument } from '../nitro/document.js';
-import { bootPcrs, EVENT_PCR } from '../nitro/tpm-pcrs.js';
-import { pcr } from '../nitro/verify.js';
-import { keyProviderInfoOf, type MrConfig, parseMrConfig } from '../sev-snp/mr-config.js';
-import { parseSnpReport, type SnpReport } from '../sev-snp/report.js';
-import { type TdReport, tdReportOf } from '../tdx/quote.js';
-import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
-import type { Attestation, RuntimeEvent, StackEvidence, TpmQuote } from './attestation.js';
-import type { PlatformClaims, VerifiedAttestation } from './verified.js';
-import { osImageHashOf, snpImageHashOf } from './vm-config.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import type { AppInfo } from '../../lib/x509/app-info-extension.ts';
+import { BOOT_MR_DONE, claim, claims } from '../event-log/boundary.ts';
+import { malformedLog } from '../event-log/log-error.ts';
+import { replayRuntimeEvents } from '../event-log/replay.ts';
+import { MAX_INIT_SCRIPTS } from '../launch/compose-digests.ts';
+import { type NsmDocument, parseNsmDocument } from '../nitro/document.ts';
+import { bootPcrs, EVENT_PCR } from '../nitro/tpm-pcrs.ts';
+import { pcr } from '../nitro/verify.ts';
+import { keyProviderInfoOf, type MrConfig, parseMrConfig } from '../sev-snp/mr-config.ts';
+import { parseSnpReport, type SnpReport } from '../sev-snp/report.ts';
+import { type TdReport, tdReportOf } from '../tdx/quote.ts';
+import { type Pcrs, quotedPcr } from '../tpm/pcrs.ts';
+import type { Attestation, RuntimeEvent, StackEvidence, TpmQuote } from './attestation.ts';
+import type { PlatformClaims, VerifiedAttestation } from './verified.ts';
+import { osImageHashOf, snpImageHashOf } from './vm-config.ts';
 
 /**
  * The part of the event log that the measurements cover: everything so far, or up to and including `boot-mr-done`

@@ -1,6 +1,6 @@
-import { isSystemReady } from '../event-log/boundary.js';
-import { measuredEvents } from './measured-events.js';
-import type { VerifiedAttestation } from './verified.js';
+import { isSystemReady } from '../event-log/boundary.ts';
+import { measuredEvents } from './measured-events.ts';
+import type { VerifiedAttestation } from './verified.ts';
 
 /** The nonce that marks an enclave's document as ordered, where its caller has given none. */
 export const ORDERED_NONCE: Uint8Array = new TextEncoder().encode('dstack-ordered');

@@ -1,19 +1,19 @@
 // The one comparison of two pieces of evidence. Its tables are typed by the facts, so a new fact does not compile until it
 // has a rule here, or the reason why it needs none.
-import { equalBytes, isBytes } from '../../lib/encoding/bytes.js';
-import { acceptsStatus } from '../dcap/tcb-status.js';
-import type { TcbFacts } from '../dcap/verify-quote.js';
-import type { BootEventName } from '../event-log/boot-event-names.js';
-import { claims, isSystemReady } from '../event-log/boundary.js';
-import type { NsmDocument } from '../nitro/document.js';
-import { BOOT_PCRS } from '../nitro/tpm-pcrs.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import type { TdReport } from '../tdx/quote.js';
-import type { VerifiedTpmQuote } from '../tpm/verify.js';
-import { type BootInfo, shownBootInfo } from './boot-info.js';
-import { measuredEvents } from './measured-events.js';
-import type { MeasurementView } from './measurements.js';
-import type { PlatformClaims, VerifiedAttestation } from './verified.js';
+import { equalBytes, isBytes } from '../../lib/encoding/bytes.ts';
+import { acceptsStatus } from '../dcap/tcb-status.ts';
+import type { TcbFacts } from '../dcap/verify-quote.ts';
+import type { BootEventName } from '../event-log/boot-event-names.ts';
+import { claims, isSystemReady } from '../event-log/boundary.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import { BOOT_PCRS } from '../nitro/tpm-pcrs.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import type { VerifiedTpmQuote } from '../tpm/verify.ts';
+import { type BootInfo, shownBootInfo } from './boot-info.ts';
+import { measuredEvents } from './measured-events.ts';
+import type { MeasurementView } from './measurements.ts';
+import type { PlatformClaims, VerifiedAttestation } from './verified.ts';
 
 /**
  * The judge is a policy with one of its views, or a verdict. A verdict sees only what the hardware signed, and the TLS key

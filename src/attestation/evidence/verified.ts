@@ -1,11 +1,11 @@
-import type { TcbFacts } from '../dcap/verify-quote.js';
-import type { NsmDocument } from '../nitro/document.js';
-import type { MrConfig } from '../sev-snp/mr-config.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import type { TdReport } from '../tdx/quote.js';
-import type { TeeVariant } from '../tee-variant.js';
-import type { VerifiedTpmQuote } from '../tpm/verify.js';
-import type { Attestation, TdxEvent } from './attestation.js';
+import type { TcbFacts } from '../dcap/verify-quote.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import type { MrConfig } from '../sev-snp/mr-config.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import type { TeeVariant } from '../tee-variant.ts';
+import type { VerifiedTpmQuote } from '../tpm/verify.ts';
+import type { Attestation, TdxEvent } from './attestation.ts';
 
 /** Signed data of each platform, for appraisal and image verification. */
 export type PlatformClaims =

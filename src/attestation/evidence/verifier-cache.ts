@@ -1,10 +1,10 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { isWithinAll } from '../../lib/x509/time-window.js';
-import { CertificateMemory } from '../certificate-memory.js';
-import { checkCollateral, type CheckedCollateral } from '../dcap/checked-collateral.js';
-import { collateralKey, type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.js';
-import { CHAINS_BY_REPORT } from '../dcap/missing-chain.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { isWithinAll } from '../../lib/x509/time-window.ts';
+import { CertificateMemory } from '../certificate-memory.ts';
+import { checkCollateral, type CheckedCollateral } from '../dcap/checked-collateral.ts';
+import { collateralKey, type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.ts';
+import { CHAINS_BY_REPORT } from '../dcap/missing-chain.ts';
 
 /** Number of platform kinds (TEE, FMSPC and CA) to remember; a fleet has a handful. */
 const REMEMBERED = { capacity: 32, maxKeyLength: 64 };

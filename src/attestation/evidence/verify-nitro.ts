@@ -1,15 +1,15 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import type { NitroPlatform } from '../nitro/document.js';
-import { nitroRoot } from '../nitro/root.js';
-import { bootPcrs } from '../nitro/tpm-pcrs.js';
-import { type VerifiedNsmDocument, verifyNsmDocument } from '../nitro/verify.js';
-import { checkPcr14 } from '../tpm/event-pcr.js';
-import type { TrustRoots } from '../trust-roots.js';
-import { type Attestation, type PlatformEvidence, teeVariantOf } from './attestation.js';
-import type { VerifiedAttestation } from './verified.js';
-import type { VerifierCache } from './verifier-cache.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import type { NitroPlatform } from '../nitro/document.ts';
+import { nitroRoot } from '../nitro/root.ts';
+import { bootPcrs } from '../nitro/tpm-pcrs.ts';
+import { type VerifiedNsmDocument, verifyNsmDocument } from '../nitro/verify.ts';
+import { checkPcr14 } from '../tpm/event-pcr.ts';
+import type { TrustRoots } from '../trust-roots.ts';
+import { type Attestation, type PlatformEvidence, teeVariantOf } from './attestation.ts';
+import type { VerifiedAttestation } from './verified.ts';
+import type { VerifierCache } from './verifier-cache.ts';
 
 type NitroEvidence = Extract<PlatformEvidence, { kind: NitroPlatform }>;
 

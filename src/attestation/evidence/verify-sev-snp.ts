@@ -1,11 +1,11 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { mrConfigHostData, parseMrConfig } from '../sev-snp/mr-config.js';
-import { parseSnpReport, type SnpReport } from '../sev-snp/report.js';
-import { type SnpOptions, verifySnpReport } from '../sev-snp/verify.js';
-import type { Attestation, PlatformEvidence } from './attestation.js';
-import type { VerifiedAttestation } from './verified.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { mrConfigHostData, parseMrConfig } from '../sev-snp/mr-config.ts';
+import { parseSnpReport, type SnpReport } from '../sev-snp/report.ts';
+import { type SnpOptions, verifySnpReport } from '../sev-snp/verify.ts';
+import type { Attestation, PlatformEvidence } from './attestation.ts';
+import type { VerifiedAttestation } from './verified.ts';
 
 /**
  * Verifies an SEV-SNP attestation: the report, its report data, and HOST_DATA, which must be the hash of the exact text

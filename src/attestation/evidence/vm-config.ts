@@ -1,5 +1,5 @@
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 const HASH_BYTES = 32;
 const MAX_KEPT_LENGTH = 16 * 1024;

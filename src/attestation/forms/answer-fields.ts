@@ -1,9 +1,9 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
-import { MAX_EVIDENCE_BYTES } from './unwrap.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.ts';
+import { MAX_EVIDENCE_BYTES } from './unwrap.ts';
 
 // Readers of the fields of a JSON answer, by their names in snake case or, as in proto3 JSON, camel case. A field that is
 // missing, null or "" is absent. One of another type never is: that throws VerifyInputError INPUT_UNREADABLE.

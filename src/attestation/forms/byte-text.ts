@@ -1,4 +1,4 @@
-import { parseHex } from '../../lib/encoding/hex.js';
+import { parseHex } from '../../lib/encoding/hex.ts';
 
 /**
  * Bytes written as hex, with or without `0x`, or as base64 in either alphabet, padded or not. White space is ignored.

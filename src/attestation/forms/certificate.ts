@@ -1,9 +1,9 @@
-import { DstackError } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { evidenceInCertificate } from '../ra-tls/sent-evidence.js';
-import type { Evidence } from './evidence.js';
+import { DstackError } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { evidenceInCertificate } from '../ra-tls/sent-evidence.ts';
+import type { Evidence } from './evidence.ts';
 
 /** Real chains have two or three. */
 const MAX_CERTIFICATES = 16;

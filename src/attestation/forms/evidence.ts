@@ -1,6 +1,6 @@
-import { SNP_REPORT_LENGTH } from '../sev-snp/report.js';
-import { TEE_TYPE_TDX } from '../tdx/quote.js';
-import { looksLikeAttestation } from '../wire/decode.js';
+import { SNP_REPORT_LENGTH } from '../sev-snp/report.ts';
+import { TEE_TYPE_TDX } from '../tdx/quote.ts';
+import { looksLikeAttestation } from '../wire/decode.ts';
 
 /** Evidence as it was handed out. Only its kind is known, from its first bytes; the rest is not checked. */
 export interface Evidence {

@@ -1,8 +1,8 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { devicesInBundle, MAX_DEVICES } from '../gpu/evidence.js';
-import { badField, bytesIn, listIn, objectIn } from './answer-fields.js';
-import { bytesOfText } from './byte-text.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { devicesInBundle, MAX_DEVICES } from '../gpu/evidence.ts';
+import { badField, bytesIn, listIn, objectIn } from './answer-fields.ts';
+import { bytesOfText } from './byte-text.ts';
 
 /** The parts of a machine's answer that concern its GPUs, unverified. */
 export interface GpusInAnswer {

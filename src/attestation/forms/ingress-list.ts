@@ -1,5 +1,5 @@
 // `sha256sum.txt` of upstream's dstack-ingress. The hardware signs its plain SHA-256, without a tag.
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 
 export const MAX_LIST_BYTES = 64 * 1024;
 /** A name is that of a file in the same folder: it has no slash, percent sign or colon, and no dot in front. */

@@ -1,13 +1,13 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { orNull } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
-import { evidenceInPem } from './certificate.js';
-import { type Evidence, evidenceKind } from './evidence.js';
-import { nestedEvidence } from './nested-evidence.js';
-import { attestationAround, providerFields } from './providers.js';
-import { withRootKeys } from './root-keys.js';
-import { MAX_ERROR_TEXT, noEvidence } from './unwrap.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.ts';
+import { evidenceInPem } from './certificate.ts';
+import { type Evidence, evidenceKind } from './evidence.ts';
+import { nestedEvidence } from './nested-evidence.ts';
+import { attestationAround, providerFields } from './providers.ts';
+import { withRootKeys } from './root-keys.ts';
+import { MAX_ERROR_TEXT, noEvidence } from './unwrap.ts';
 
 /**
  * The evidence in a service's JSON answer, by the names its fields have in the prpc dialect or in proto3 JSON. A

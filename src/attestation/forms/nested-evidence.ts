@@ -1,15 +1,15 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { orNull } from '../../lib/errors/base.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseNsmDocument } from '../nitro/document.js';
-import { parseSnpReport } from '../sev-snp/report.js';
-import { parseQuote } from '../tdx/quote.js';
-import { decodeAttestation } from '../wire/decode.js';
-import { camelCase } from './answer-fields.js';
-import { bytesOfNumbers, bytesOfText } from './byte-text.js';
-import { type EvidenceKind, evidenceKind } from './evidence.js';
-import { PHALA_CHAIN, providerFields } from './providers.js';
-import { MAX_EVIDENCE_BYTES } from './unwrap.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseNsmDocument } from '../nitro/document.ts';
+import { parseSnpReport } from '../sev-snp/report.ts';
+import { parseQuote } from '../tdx/quote.ts';
+import { decodeAttestation } from '../wire/decode.ts';
+import { camelCase } from './answer-fields.ts';
+import { bytesOfNumbers, bytesOfText } from './byte-text.ts';
+import { type EvidenceKind, evidenceKind } from './evidence.ts';
+import { PHALA_CHAIN, providerFields } from './providers.ts';
+import { MAX_EVIDENCE_BYTES } from './unwrap.ts';
 
 const MAX_DEPTH = 6;
 const MAX_PLACES = 16;

@@ -1,11 +1,11 @@
 // The answers of providers that keep a machine's quote apart from the agent's `tcb_info`, or below the top.
-import { orNull } from '../../lib/errors/base.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { ScaleWriter } from '../../lib/encoding/scale-write.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseQuote } from '../tdx/quote.js';
-import { decodeAttestation } from '../wire/decode.js';
-import type { Fields } from './answer-fields.js';
+import { orNull } from '../../lib/errors/base.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { ScaleWriter } from '../../lib/encoding/scale-write.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseQuote } from '../tdx/quote.ts';
+import { decodeAttestation } from '../wire/decode.ts';
+import type { Fields } from './answer-fields.ts';
 
 /** Phala Cloud lists the chain of the application's certificate here. Only the first is the machine's own. */
 export const PHALA_CHAIN = 'app_certificates';

@@ -1,10 +1,10 @@
-import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
-import { evidenceInDer, evidenceInPem } from './certificate.js';
-import { type Evidence, evidenceKind } from './evidence.js';
-import { evidenceInAnswer } from './json-answer.js';
-import { isBinaryForm, NO_KNOWN_FORM, noEvidence, STARTS_AS_JSON, unwrap, type Unwrapped } from './unwrap.js';
+import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.ts';
+import { evidenceInDer, evidenceInPem } from './certificate.ts';
+import { type Evidence, evidenceKind } from './evidence.ts';
+import { evidenceInAnswer } from './json-answer.ts';
+import { isBinaryForm, NO_KNOWN_FORM, noEvidence, STARTS_AS_JSON, unwrap, type Unwrapped } from './unwrap.ts';
 
-export { MAX_INPUT_BYTES } from './unwrap.js';
+export { MAX_INPUT_BYTES } from './unwrap.ts';
 
 /**
  * Reads evidence in any form the services give it: a JSON answer, a certificate with its chain as PEM or DER, hex or

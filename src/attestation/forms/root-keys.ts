@@ -1,9 +1,9 @@
-import { bootstrapReportData } from '../../lib/crypto/report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { aggregatedMeasurement } from '../wire/aggregated-measurement.js';
-import { badField, bytesIn, camelCase, type Fields, textIn } from './answer-fields.js';
-import { publicKeysInPem } from './certificate.js';
-import type { Evidence } from './evidence.js';
+import { bootstrapReportData } from '../../lib/crypto/report-data.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { aggregatedMeasurement } from '../wire/aggregated-measurement.ts';
+import { badField, bytesIn, camelCase, type Fields, textIn } from './answer-fields.ts';
+import { publicKeysInPem } from './certificate.ts';
+import type { Evidence } from './evidence.ts';
 
 const KEY_FIELDS = ['k256_pubkey', 'ca_pubkey'].flatMap((name) => [name, camelCase(name)]);
 

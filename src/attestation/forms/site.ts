@@ -1,7 +1,7 @@
 // The member `site` of a response (spec/signed-data.md section 6).
-import { type InclusionProof, MAX_SITE_CHALLENGES, MAX_SITE_KEYS } from '../../lib/crypto/site-statement.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { badField } from './answer-fields.js';
+import { type InclusionProof, MAX_SITE_CHALLENGES, MAX_SITE_KEYS } from '../../lib/crypto/site-statement.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { badField } from './answer-fields.ts';
 
 const MAX_PATH = Math.log2(MAX_SITE_CHALLENGES);
 const MEMBERS = ['keys', 'size', 'index', 'path'];

@@ -1,10 +1,10 @@
-import { MAX_AGENT_RESPONSE_BYTES } from '../../lib/encoding/compose-limits.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { unwrapResponse } from '../../lib/encoding/saved-response.js';
-import { orNull } from '../../lib/errors/base.js';
-import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { evidenceKind } from './evidence.js';
+import { MAX_AGENT_RESPONSE_BYTES } from '../../lib/encoding/compose-limits.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { unwrapResponse } from '../../lib/encoding/saved-response.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { FormatError, readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { evidenceKind } from './evidence.ts';
 
 /** Bytes. The longest form is a JSON answer with the largest attestation in hex, its event log and configuration. */
 export const MAX_EVIDENCE_BYTES = 8 * 1024 * 1024;

@@ -1,12 +1,12 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import type { DeviceClaims, MeasurementClaims } from './claims.js';
-import { compareMeasurements } from './compare.js';
-import type { GenuineDevice } from './device.js';
-import type { GpuOptions, GpuQuestion } from './options.js';
-import { certificateQuestions, type GpuMemory, ReferenceQuestion } from './questions.js';
-import type { VerifiedReference } from './reference.js';
-import type { ReferenceName } from './report-fields.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import type { DeviceClaims, MeasurementClaims } from './claims.ts';
+import { compareMeasurements } from './compare.ts';
+import type { GenuineDevice } from './device.ts';
+import type { GpuOptions, GpuQuestion } from './options.ts';
+import { certificateQuestions, type GpuMemory, ReferenceQuestion } from './questions.ts';
+import type { VerifiedReference } from './reference.ts';
+import type { ReferenceName } from './report-fields.ts';
 
 export interface AppraisalOptions extends Omit<GpuOptions, 'nonce' | 'roots' | 'memory'> {
   /** Root of the signers of reference measurements, DER. */

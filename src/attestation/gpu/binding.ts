@@ -1,4 +1,4 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
 
 /** Length of a verifier's challenge, and of the hash of a session key. */
 const HASH_LENGTH = 32;

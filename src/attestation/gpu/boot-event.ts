@@ -1,9 +1,9 @@
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { RuntimeEvent } from '../evidence/attestation.js';
-import { claims } from '../event-log/boundary.js';
-import { MAX_DEVICES } from './evidence.js';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { RuntimeEvent } from '../evidence/attestation.ts';
+import { claims } from '../event-log/boundary.ts';
+import { MAX_DEVICES } from './evidence.ts';
 
 /** The event about its GPUs that a machine measured at boot (notes/gpu-evidence.md section 1.4). */
 export interface GpuBootEvent {

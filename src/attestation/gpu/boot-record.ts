@@ -1,10 +1,10 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { GpuEvidence } from '../evidence/gpu-source.js';
-import { assertProtected, type GpuBootEvent, weakStates } from './boot-event.js';
-import { MAX_DEVICES } from './evidence.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { GpuEvidence } from '../evidence/gpu-source.ts';
+import { assertProtected, type GpuBootEvent, weakStates } from './boot-event.ts';
+import { MAX_DEVICES } from './evidence.ts';
 
 /** One GPU in a boot record. No GPU signed this. */
 export interface GpuAtBoot {

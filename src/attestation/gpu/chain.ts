@@ -1,11 +1,11 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { DerError, readDer, TAG } from '../../lib/encoding/der.js';
-import { orNull } from '../../lib/errors/base.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { EXTENSION_OID } from '../../lib/x509/oids.js';
-import { type VerifiedPath, verifyPath } from '../../lib/x509/path.js';
-import { type CertificateMemory, parseAnchor } from '../certificate-memory.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { DerError, readDer, TAG } from '../../lib/encoding/der.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { EXTENSION_OID } from '../../lib/x509/oids.ts';
+import { type VerifiedPath, verifyPath } from '../../lib/x509/path.ts';
+import { type CertificateMemory, parseAnchor } from '../certificate-memory.ts';
 
 /** Bits of the first octet of a key usage (RFC 5280 section 4.2.1.3). */
 const DIGITAL_SIGNATURE = 0x80;

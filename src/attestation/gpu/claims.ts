@@ -1,4 +1,4 @@
-import type { GpuChip } from './model.js';
+import type { GpuChip } from './model.ts';
 
 /** What is proven about one GPU or switch. Names follow NVIDIA's own claims where those mean the same. */
 export interface DeviceClaims {

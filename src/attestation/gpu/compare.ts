@@ -1,10 +1,10 @@
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.js';
-import type { MeasurementClaims } from './claims.js';
-import type { OpaqueData } from './opaque-data.js';
-import type { ReferenceContent } from './reference.js';
-import { FIELD, isOn, smallInteger } from './report-fields.js';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.ts';
+import type { MeasurementClaims } from './claims.ts';
+import type { OpaqueData } from './opaque-data.ts';
+import type { ReferenceContent } from './reference.ts';
+import { FIELD, isOn, smallInteger } from './report-fields.ts';
 
 /** Measures the first video decoder, where that is on. */
 const NVDEC_INDEX = 35;

@@ -1,17 +1,17 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { isP384Signature } from '../../lib/x509/p384-signature.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
-import { type ChainOptions, verifyChain } from './chain.js';
-import type { DeviceClaims } from './claims.js';
-import type { Measured } from './compare.js';
-import type { DeviceEvidence } from './evidence.js';
-import { assertSecure, certifiedFirmware } from './fwid.js';
-import { type GpuModel, modelOf } from './model.js';
-import { type OpaqueData, readOpaqueData } from './opaque-data.js';
-import { parseReport, readMeasurements } from './report.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { isP384Signature } from '../../lib/x509/p384-signature.ts';
+import type { TimeWindow } from '../../lib/x509/time-window.ts';
+import { type ChainOptions, verifyChain } from './chain.ts';
+import type { DeviceClaims } from './claims.ts';
+import type { Measured } from './compare.ts';
+import type { DeviceEvidence } from './evidence.ts';
+import { assertSecure, certifiedFirmware } from './fwid.ts';
+import { type GpuModel, modelOf } from './model.ts';
+import { type OpaqueData, readOpaqueData } from './opaque-data.ts';
+import { parseReport, readMeasurements } from './report.ts';
 import {
   driverVersion,
   FIELD,
@@ -21,7 +21,7 @@ import {
   referencesOf,
   smallInteger,
   vbiosVersion,
-} from './report-fields.js';
+} from './report-fields.ts';
 
 /** Device, boot ROM, provisioner, identity of the chip, root. */
 const CHAIN_LENGTH = 5;

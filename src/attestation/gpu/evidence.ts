@@ -1,10 +1,10 @@
-import { parseBase64 } from '../../lib/encoding/base64.js';
-import { JsonFields, isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseBoundedJson, parseIfJson } from '../../lib/encoding/json-limits.js';
-import { decodePem, encodePem, PemError } from '../../lib/encoding/pem.js';
-import { utf8 } from '../../lib/encoding/utf8.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { MAX_REPORT_LENGTH } from './report.js';
+import { parseBase64 } from '../../lib/encoding/base64.ts';
+import { JsonFields, isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { parseBoundedJson, parseIfJson } from '../../lib/encoding/json-limits.ts';
+import { decodePem, encodePem, PemError } from '../../lib/encoding/pem.ts';
+import { utf8 } from '../../lib/encoding/utf8.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { MAX_REPORT_LENGTH } from './report.ts';
 
 /** What one GPU or switch hands out about itself. */
 export interface DeviceEvidence {

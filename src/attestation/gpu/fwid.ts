@@ -1,6 +1,6 @@
-import { children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../../lib/encoding/der.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
+import { children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../../lib/encoding/der.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
 
 const COMPOSITE_DEVICE_ID = '2.23.133.5.4.1';
 const TCB_INFO = '2.23.133.5.4.1.1';

@@ -1,7 +1,7 @@
-import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { AnswerValidity, GpuAnswers, GpuQuestion } from './options.js';
+import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { AnswerValidity, GpuAnswers, GpuQuestion } from './options.ts';
 
 /** Answers kept: two files for each kind of firmware, and an answer about the key of each GPU. */
 const KEPT = { capacity: 1024, maxKeyLength: 128 };

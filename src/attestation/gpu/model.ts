@@ -1,6 +1,6 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { commonNameOf } from '../../lib/x509/common-name.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { commonNameOf } from '../../lib/x509/common-name.ts';
 
 /** Chips whose reports are understood: H100 and H200, B200, B300, NVSwitch. */
 const CHIPS = { GH100: 'gpu', GB100: 'gpu', GB110: 'gpu', LS_10: 'switch' } as const;

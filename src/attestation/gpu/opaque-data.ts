@@ -1,5 +1,5 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { ReportReader } from './reader.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { ReportReader } from './reader.ts';
 
 export interface OpaqueField {
   readonly value: Uint8Array;

@@ -1,6 +1,6 @@
-import type { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { GpuRoots } from '../roots/nvidia-roots.js';
-import type { DeviceClaims } from './claims.js';
+import type { CollateralError } from '../../lib/errors/collateral-error.ts';
+import type { GpuRoots } from '../roots/nvidia-roots.ts';
+import type { DeviceClaims } from './claims.ts';
 
 // What callers of the library see. Nothing here may need the types of Node.
 

@@ -1,9 +1,9 @@
-import { parseBase64 } from '../../lib/encoding/base64.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { MAX_OCSP_LENGTH } from '../../lib/x509/ocsp.js';
-import type { GpuQuestion } from './options.js';
-import { MAX_REFERENCE_LENGTH } from './reference.js';
+import { parseBase64 } from '../../lib/encoding/base64.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { MAX_OCSP_LENGTH } from '../../lib/x509/ocsp.ts';
+import type { GpuQuestion } from './options.ts';
+import { MAX_REFERENCE_LENGTH } from './reference.ts';
 
 /**
  * NVIDIA's services, or others that answer like them. Answers are signed, but the id of a file is not: a service could give

@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { ocspRequest, type StatusRequest } from '../../lib/x509/ocsp-request.js';
-import { type CertificateStatus, parseOcspResponse, verifyCertificateStatus } from '../../lib/x509/ocsp.js';
-import { assertAllWithin, earliestEnd, type TimeWindow } from '../../lib/x509/time-window.js';
-import { CertificateMemory } from '../certificate-memory.js';
-import type { AnswerValidity, GpuQuestion } from './options.js';
-import { type VerifiedReference, verifyReference } from './reference.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { ocspRequest, type StatusRequest } from '../../lib/x509/ocsp-request.ts';
+import { type CertificateStatus, parseOcspResponse, verifyCertificateStatus } from '../../lib/x509/ocsp.ts';
+import { assertAllWithin, earliestEnd, type TimeWindow } from '../../lib/x509/time-window.ts';
+import { CertificateMemory } from '../certificate-memory.ts';
+import type { AnswerValidity, GpuQuestion } from './options.ts';
+import { type VerifiedReference, verifyReference } from './reference.ts';
 
 /**
  * Results of verifying signed documents, by everything they were verified from. A valid signature stays valid for ever;

@@ -1,5 +1,5 @@
-import { ByteReader } from '../../lib/encoding/byte-reader.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { ByteReader } from '../../lib/encoding/byte-reader.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** Reads the bytes of a report. Every method throws VerificationError GPU_REPORT_MALFORMED when they end too early. */
 export class ReportReader extends ByteReader {

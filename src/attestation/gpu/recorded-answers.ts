@@ -1,15 +1,15 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { certificatePem, parsePemChain } from '../../lib/x509/pem.js';
-import { isSignedBy } from '../../lib/x509/signature.js';
-import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
-import { nvidiaRoots } from '../roots/nvidia-roots.js';
-import type { GpuAnswers, GpuQuestion } from './options.js';
-import { publishedBody, publishedUrl, readPublished } from './published.js';
-import { type CertificateQuestion, certificateQuestions, GpuMemory, ReferenceQuestion } from './questions.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { certificatePem, parsePemChain } from '../../lib/x509/pem.ts';
+import { isSignedBy } from '../../lib/x509/signature.ts';
+import { parseRecording, type RecordedAnswer, targetOf } from '../recording.ts';
+import { nvidiaRoots } from '../roots/nvidia-roots.ts';
+import type { GpuAnswers, GpuQuestion } from './options.ts';
+import { publishedBody, publishedUrl, readPublished } from './published.ts';
+import { type CertificateQuestion, certificateQuestions, GpuMemory, ReferenceQuestion } from './questions.ts';
 
 /** Has `GpuQuestion.chain` in PEM, so that an OCSP answer can be verified without the evidence it was fetched for. */
 const CHAIN_HEADER = 'Certificate-Chain';

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
-import { parseBase64 } from '../../lib/encoding/base64.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { XmlElement } from '../../lib/encoding/xml.js';
-import { canonicalXml } from '../../lib/encoding/xml-canonical.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { isP384Signature } from '../../lib/x509/p384-signature.js';
-import { type ChainOptions, type VerifiedChain, verifyChain } from './chain.js';
-import { attribute, elementsOf, malformedReference } from './reference-xml.js';
+import { parseBase64 } from '../../lib/encoding/base64.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { XmlElement } from '../../lib/encoding/xml.ts';
+import { canonicalXml } from '../../lib/encoding/xml-canonical.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { isP384Signature } from '../../lib/x509/p384-signature.ts';
+import { type ChainOptions, type VerifiedChain, verifyChain } from './chain.ts';
+import { attribute, elementsOf, malformedReference } from './reference-xml.ts';
 
 const SIGNATURE = 'http://www.w3.org/2000/09/xmldsig#';
 const CANONICAL = 'http://www.w3.org/2006/12/xml-c14n11';

@@ -1,5 +1,5 @@
-import type { XmlElement } from '../../lib/encoding/xml.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { XmlElement } from '../../lib/encoding/xml.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** The elements in `parent`. @throws VerificationError GPU_REFERENCE_MALFORMED for text between them */
 export function elementsOf({ local, children }: XmlElement): XmlElement[] {

@@ -1,9 +1,9 @@
-import { parseXml, type XmlElement, XmlError } from '../../lib/encoding/xml.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
-import type { ChainOptions } from './chain.js';
-import { verifyReferenceSignature } from './reference-signature.js';
-import { attribute, elementsOf, integerAttribute, malformedReference, optionalAttribute } from './reference-xml.js';
+import { parseXml, type XmlElement, XmlError } from '../../lib/encoding/xml.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import type { TimeWindow } from '../../lib/x509/time-window.ts';
+import type { ChainOptions } from './chain.ts';
+import { verifyReferenceSignature } from './reference-signature.ts';
+import { attribute, elementsOf, integerAttribute, malformedReference, optionalAttribute } from './reference-xml.ts';
 
 export const MAX_REFERENCE_LENGTH = 512 * 1024;
 

@@ -1,7 +1,7 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { GpuModel } from './model.js';
-import type { OpaqueData } from './opaque-data.js';
-import { DRIVER_VERSION, VBIOS_VERSION } from './versions.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { GpuModel } from './model.ts';
+import type { OpaqueData } from './opaque-data.ts';
+import { DRIVER_VERSION, VBIOS_VERSION } from './versions.ts';
 
 /** Ids of opaque fields (notes/gpu-evidence.md section 2.4). */
 export const FIELD = {

@@ -1,6 +1,6 @@
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { ReportReader } from './reader.js';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { ReportReader } from './reader.ts';
 
 export const MAX_REPORT_LENGTH = 64 * 1024;
 

@@ -1,8 +1,8 @@
-import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { GenuineDevice } from './device.js';
-import { FIELD, fieldValue } from './report-fields.js';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { GenuineDevice } from './device.ts';
+import { FIELD, fieldValue } from './report-fields.ts';
 
 /** Devices of a machine in protected-PCIe mode. */
 const GPUS = 8;

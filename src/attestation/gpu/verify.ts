@@ -1,14 +1,14 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import { appraiseDevice } from './appraise.js';
-import type { DeviceClaims } from './claims.js';
-import { verifyDevice } from './device.js';
-import type { DeviceEvidence } from './evidence.js';
-import type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from './options.js';
-import { memoryOf } from './questions.js';
-import { checkSet } from './topology.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import { appraiseDevice } from './appraise.ts';
+import type { DeviceClaims } from './claims.ts';
+import { verifyDevice } from './device.ts';
+import type { DeviceEvidence } from './evidence.ts';
+import type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from './options.ts';
+import { memoryOf } from './questions.ts';
+import { checkSet } from './topology.ts';
 
 /**
  * Judges the GPUs and switches of one machine by what is known (notes/gpu-evidence.md).

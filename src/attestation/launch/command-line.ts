@@ -1,5 +1,5 @@
-import { notVerifiable } from './refusals.js';
-import { sha384 } from './sha384.js';
+import { notVerifiable } from './refusals.ts';
+import { sha384 } from './sha384.ts';
 
 /** The first event of RTMR2. The firmware appends the name of the initrd before it measures. */
 export function commandLineDigest(commandLine: string): Uint8Array {

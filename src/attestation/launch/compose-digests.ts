@@ -1,5 +1,5 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
 
 // Parts of `app-compose.json` that a machine measures one by one (notes/guest-agent.md section 3.2).
 

@@ -1,6 +1,6 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { isKnownProvider, KEY_PROVIDERS, providerMeasuredAs } from '../key-providers.js';
-import type { MrConfig } from '../sev-snp/mr-config.js';
+import { isKnownProvider, KEY_PROVIDERS, providerMeasuredAs } from '../key-providers.ts';
+import type { MrConfig } from '../sev-snp/mr-config.ts';
 
 export type LaunchIdentity = Pick<MrConfig, 'composeHash' | 'appId' | 'keyProvider' | 'keyProviderId'>;
 

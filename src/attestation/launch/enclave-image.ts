@@ -1,7 +1,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { registerOf } from './sha384.js';
-import { notVerifiable } from './refusals.js';
+import { registerOf } from './sha384.ts';
+import { notVerifiable } from './refusals.ts';
 
 /** PCR0, PCR1 and PCR2 of a Nitro Enclave, 48 bytes each: the whole image, kernel and first RAM disk, the rest. */
 export type EnclaveRegisters = readonly [Uint8Array, Uint8Array, Uint8Array];

@@ -1,7 +1,7 @@
-import { vmConfigFields } from '../evidence/vm-config.js';
-import { ImageFields } from './image-fields.js';
-import { publishedDocument } from './published-document.js';
-import { notVerifiable } from './refusals.js';
+import { vmConfigFields } from '../evidence/vm-config.ts';
+import { ImageFields } from './image-fields.ts';
+import { publishedDocument } from './published-document.ts';
+import { notVerifiable } from './refusals.ts';
 
 const FILE = 'measurement.gcp.cbor';
 const VERSION = 1;

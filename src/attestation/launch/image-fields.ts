@@ -1,6 +1,6 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { CborError, type CborValue, decodeCbor, isCborMap } from '../../lib/encoding/cbor.js';
-import { notVerifiable, UnknownDocumentVersion } from './refusals.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { CborError, type CborValue, decodeCbor, isCborMap } from '../../lib/encoding/cbor.ts';
+import { notVerifiable, UnknownDocumentVersion } from './refusals.ts';
 
 /** Strict access to the fields of a measurement document in CBOR; unknown keys are ignored. */
 export class ImageFields {

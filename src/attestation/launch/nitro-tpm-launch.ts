@@ -1,9 +1,9 @@
-import { vmConfigFields } from '../evidence/vm-config.js';
-import type { NsmDocument } from '../nitro/document.js';
-import { bootPcrDigest } from '../nitro/tpm-pcrs.js';
-import { ImageFields } from './image-fields.js';
-import { publishedDocument } from './published-document.js';
-import { assertMeasured } from './refusals.js';
+import { vmConfigFields } from '../evidence/vm-config.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import { bootPcrDigest } from '../nitro/tpm-pcrs.ts';
+import { ImageFields } from './image-fields.ts';
+import { publishedDocument } from './published-document.ts';
+import { assertMeasured } from './refusals.ts';
 
 const FILE = 'measurement.aws.cbor';
 const VERSION = 1;

@@ -1,9 +1,9 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { parseBase64 } from '../../lib/encoding/base64.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { utf8 } from '../../lib/encoding/utf8.js';
-import { notVerifiable, otherImage } from './refusals.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { parseBase64 } from '../../lib/encoding/base64.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { utf8 } from '../../lib/encoding/utf8.ts';
+import { notVerifiable, otherImage } from './refusals.ts';
 
 const MAX_CHECKSUM_BYTES = 64 * 1024;
 const MAX_DOCUMENT_BYTES = 64 * 1024;

@@ -1,4 +1,4 @@
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
 
 /** Version of QEMU as major × 1000 + minor, so that 9002 is 9.2: versions compare as numbers. */
 export type QemuVersion = number;

@@ -1,6 +1,6 @@
-import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
+import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
 
 /** The measurements of an image cannot be computed: an input is missing or malformed. */
 export function notVerifiable(detail: string, cause?: unknown): AppraisalError {

@@ -1,8 +1,8 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { littleEndian } from './little-endian.js';
-import { notVerifiable } from './refusals.js';
-import { sha384 } from './sha384.js';
-import type { FirmwareSection, SnpImage, SnpMachine } from './snp-document.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { littleEndian } from './little-endian.ts';
+import { notVerifiable } from './refusals.ts';
+import { sha384 } from './sha384.ts';
+import type { FirmwareSection, SnpImage, SnpMachine } from './snp-document.ts';
 
 const PAGE = 4096;
 /** Guest address that the processor uses for the saved state of every virtual processor. */

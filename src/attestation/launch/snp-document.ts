@@ -1,9 +1,9 @@
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { assertRootfsPinned } from './command-line.js';
-import { ImageFields } from './image-fields.js';
-import { publishedDocument } from './published-document.js';
-import { notVerifiable } from './refusals.js';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { assertRootfsPinned } from './command-line.ts';
+import { ImageFields } from './image-fields.ts';
+import { publishedDocument } from './published-document.ts';
+import { notVerifiable } from './refusals.ts';
 
 export const SNP_DOCUMENT = 'measurement.snp.cbor';
 const VERSION = 3;

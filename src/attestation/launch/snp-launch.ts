@@ -1,14 +1,14 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { vmConfigFields } from '../evidence/vm-config.js';
-import { mrConfigHostData } from '../sev-snp/mr-config.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import { assertMeasured, notVerifiable } from './refusals.js';
-import { snpLaunchDigest } from './snp-digest.js';
-import { parseSnpMeasurement, type SnpMachine } from './snp-document.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { vmConfigFields } from '../evidence/vm-config.ts';
+import { mrConfigHostData } from '../sev-snp/mr-config.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import { assertMeasured, notVerifiable } from './refusals.ts';
+import { snpLaunchDigest } from './snp-digest.ts';
+import { parseSnpMeasurement, type SnpMachine } from './snp-document.ts';
 
 /** Bits of SEV_FEATURES in the VMSA. */
 const SNP_ACTIVE = 0x01;

@@ -1,5 +1,5 @@
-import { littleEndian } from './little-endian.js';
-import { notVerifiable } from './refusals.js';
+import { littleEndian } from './little-endian.ts';
+import { notVerifiable } from './refusals.ts';
 
 /** From this memory size on, QEMU puts part of the memory above 4 GiB. */
 export const SPLIT_FROM = 0xb000_0000;

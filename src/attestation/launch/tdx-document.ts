@@ -1,9 +1,9 @@
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { assertRootfsPinned, commandLineDigest } from './command-line.js';
-import { ImageFields } from './image-fields.js';
-import { publishedDocument } from './published-document.js';
-import { notVerifiable } from './refusals.js';
-import { type FirmwareMemory, parseFirmwareMemory } from './td-hob.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { assertRootfsPinned, commandLineDigest } from './command-line.ts';
+import { ImageFields } from './image-fields.ts';
+import { publishedDocument } from './published-document.ts';
+import { notVerifiable } from './refusals.ts';
+import { type FirmwareMemory, parseFirmwareMemory } from './td-hob.ts';
 
 const FILE = 'measurement.tdx.cbor';
 const VERSIONS = [3, 4];

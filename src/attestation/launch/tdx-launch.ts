@@ -1,18 +1,18 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import { isAcpiData } from '../event-log/ccel.js';
-import type { TdxEvent } from '../evidence/attestation.js';
-import { vmConfigFields } from '../evidence/vm-config.js';
-import type { TdReport } from '../tdx/quote.js';
-import { machineShapeOf } from './acpi/shape.js';
-import { acpiDigests } from './acpi/tables.js';
-import { assertMeasured, notVerifiable, QuoteWithoutTpm, UnknownDocumentVersion } from './refusals.js';
-import { type TdxImage, tdxImageOf } from './tdx-document.js';
-import { SPLIT_FROM } from './td-hob.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import { isAcpiData } from '../event-log/ccel.ts';
+import type { TdxEvent } from '../evidence/attestation.ts';
+import { vmConfigFields } from '../evidence/vm-config.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import { machineShapeOf } from './acpi/shape.ts';
+import { acpiDigests } from './acpi/tables.ts';
+import { assertMeasured, notVerifiable, QuoteWithoutTpm, UnknownDocumentVersion } from './refusals.ts';
+import { type TdxImage, tdxImageOf } from './tdx-document.ts';
+import { SPLIT_FROM } from './td-hob.ts';
 import {
   type AcpiDigests,
   kernelRegister,
@@ -20,7 +20,7 @@ import {
   type TdxMachine,
   tdxMachineOf,
   tdxRegisters,
-} from './tdx-registers.js';
+} from './tdx-registers.ts';
 
 const WITHOUT_TPM =
   'on GCP the vTPM measures the image, and the response of GetQuote lacks its quote: use the response of Attest or Info';

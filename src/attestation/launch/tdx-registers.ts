@@ -1,8 +1,8 @@
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { QEMU_9_1, qemuVersionOf } from './qemu-version.js';
-import { registerOf, sha384 } from './sha384.js';
-import { tdHob } from './td-hob.js';
-import type { TdxImage } from './tdx-document.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { QEMU_9_1, qemuVersionOf } from './qemu-version.ts';
+import { registerOf, sha384 } from './sha384.ts';
+import { tdHob } from './td-hob.ts';
+import type { TdxImage } from './tdx-document.ts';
 
 /** Digests of the three files with ACPI tables that QEMU gives the firmware, 48 bytes each. */
 export interface AcpiDigests {

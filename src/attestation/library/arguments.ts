@@ -1,7 +1,7 @@
 // JavaScript has no compiler that would notice a misspelt or misplaced option, so the library does.
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 
 export const usage = (message: string): Error => new VerifyInputError('USAGE', message);
 

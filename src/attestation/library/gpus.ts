@@ -1,14 +1,14 @@
 // The library's functions for GPUs, with their arguments checked.
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { withInherited } from '../../lib/encoding/json-fields.js';
-import { boundGpusOf, bundlesIn, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
-import { jsonIn } from '../forms/unwrap.js';
-import { type DeviceEvidence, parseGpuBundle as parseBytes } from '../gpu/evidence.js';
-import type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from '../gpu/options.js';
-import * as unchecked from '../gpu/verify.js';
-import type { Input } from '../verdict/options.js';
-import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
-import { checkGpuTolerance, GPU_TOLERANCE } from './judge-options.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { withInherited } from '../../lib/encoding/json-fields.ts';
+import { boundGpusOf, bundlesIn, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.ts';
+import { jsonIn } from '../forms/unwrap.ts';
+import { type DeviceEvidence, parseGpuBundle as parseBytes } from '../gpu/evidence.ts';
+import type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from '../gpu/options.ts';
+import * as unchecked from '../gpu/verify.ts';
+import type { Input } from '../verdict/options.ts';
+import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.ts';
+import { checkGpuTolerance, GPU_TOLERANCE } from './judge-options.ts';
 
 const DEMANDING = ['nonce', 'expectedGpus'];
 

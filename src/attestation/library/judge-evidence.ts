@@ -1,9 +1,9 @@
 // The library's entry points. Their declarations must not reach types of Node, which browsers lack.
-import { judgeAnswer } from '../verdict/judge-answer.js';
-import type { Input, JudgeOptions } from '../verdict/options.js';
-import type { EvidenceVerdict } from '../verdict/verdict.js';
-import { bytesOf } from './arguments.js';
-import { checkedOptions } from './judge-options.js';
+import { judgeAnswer } from '../verdict/judge-answer.ts';
+import type { Input, JudgeOptions } from '../verdict/options.ts';
+import type { EvidenceVerdict } from '../verdict/verdict.ts';
+import { bytesOf } from './arguments.ts';
+import { checkedOptions } from './judge-options.ts';
 
 /**
  * Judges evidence of any kind, a TDX or SGX quote, an SEV-SNP report, an NSM document or a versioned attestation, in any

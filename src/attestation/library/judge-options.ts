@@ -1,11 +1,11 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { withInherited } from '../../lib/encoding/json-fields.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { readTcbPolicy } from '../appraisal/tcb-policy.js';
-import { parseExpectFile } from '../verdict/expect-file.js';
-import { EXPECTED_KEYS } from '../verdict/expected-values.js';
-import type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from '../verdict/options.js';
-import { assertRecord, bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { withInherited } from '../../lib/encoding/json-fields.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { readTcbPolicy } from '../appraisal/tcb-policy.ts';
+import { parseExpectFile } from '../verdict/expect-file.ts';
+import { EXPECTED_KEYS } from '../verdict/expected-values.ts';
+import type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from '../verdict/options.ts';
+import { assertRecord, bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.ts';
 
 export const OPTIONS = {
   demanding: ['expected', 'strict', 'gpus', 'tcb', 'sevSnpTcbRequirements'],

@@ -1,22 +1,22 @@
 // The library's functions for collateral and measurements, with their arguments checked.
-import { MAX_JSON_BYTES } from '../../lib/encoding/file-sizes.js';
-import { readHex, hex } from '../../lib/encoding/hex.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { MAX_JSON_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { readHex, hex } from '../../lib/encoding/hex.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 import {
   type ImageRules,
   knownImages as rulesOf,
   type Launch,
   type SnpLaunch,
   type TdxLaunch,
-} from '../appraisal/known-images.js';
-import type { GpuAnswers } from '../gpu/options.js';
-import { type Fetch, type PublicServices, publicServices as lookUpAt } from '../public-services.js';
-import { recordedSources as sourcesIn, type Sources } from '../sources.js';
-import type { Input } from '../verdict/options.js';
-import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
+} from '../appraisal/known-images.ts';
+import type { GpuAnswers } from '../gpu/options.ts';
+import { type Fetch, type PublicServices, publicServices as lookUpAt } from '../public-services.ts';
+import { recordedSources as sourcesIn, type Sources } from '../sources.ts';
+import type { Input } from '../verdict/options.ts';
+import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.ts';
 
 const unreadable = (message: string): Error => new VerifyInputError('INPUT_UNREADABLE', message);
 

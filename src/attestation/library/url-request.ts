@@ -1,14 +1,14 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { withInherited } from '../../lib/encoding/json-fields.js';
-import { publicServices } from '../public-services.js';
-import { parseExpectFile } from '../verdict/expect-file.js';
-import { readExpected } from '../verdict/expected-values.js';
-import { type Get, getWith, judgeUrl } from '../verdict/judge-url.js';
-import type { Expected, Input, UrlOptions } from '../verdict/options.js';
-import type { EvidenceVerdict } from '../verdict/verdict.js';
-import { assertRecord, kindOf, usage } from './arguments.js';
-import { ifAccepted } from './judge-evidence.js';
-import { checkedExpected, checkedOptions, OPTIONS } from './judge-options.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { withInherited } from '../../lib/encoding/json-fields.ts';
+import { publicServices } from '../public-services.ts';
+import { parseExpectFile } from '../verdict/expect-file.ts';
+import { readExpected } from '../verdict/expected-values.ts';
+import { type Get, getWith, judgeUrl } from '../verdict/judge-url.ts';
+import type { Expected, Input, UrlOptions } from '../verdict/options.ts';
+import type { EvidenceVerdict } from '../verdict/verdict.ts';
+import { assertRecord, kindOf, usage } from './arguments.ts';
+import { ifAccepted } from './judge-evidence.ts';
+import { checkedExpected, checkedOptions, OPTIONS } from './judge-options.ts';
 
 /** @param get for the application; null for `fetch` */
 export type UrlVerifier = (get: Get | null) => Promise<EvidenceVerdict>;

@@ -1,11 +1,11 @@
 // The arguments of `verifySignatureChain`. A fault in what the application sent is a refusal, and one in what the caller
 // expects is a USAGE error, so that a server can tell a bad request from its own mistake.
 import { secp256k1 } from '@noble/curves/secp256k1.js';
-import { equalBytes, isBytes } from '../../lib/encoding/bytes.js';
-import { readHex } from '../../lib/encoding/hex.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { type ChainUse, checkChain, malformedChain, SIGN_ALGORITHMS, type SignAlgorithm } from '../signature-chain.js';
-import { assertRecord, kindOf, usage } from './arguments.js';
+import { equalBytes, isBytes } from '../../lib/encoding/bytes.ts';
+import { readHex } from '../../lib/encoding/hex.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { type ChainUse, checkChain, malformedChain, SIGN_ALGORITHMS, type SignAlgorithm } from '../signature-chain.ts';
+import { assertRecord, kindOf, usage } from './arguments.ts';
 
 /** A public key and its signature chain, as an application sends them. Text is hex, with or without `0x`. */
 export interface ChainedKey {

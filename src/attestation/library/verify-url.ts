@@ -1,6 +1,6 @@
-import type { Expected, Input, UrlOptions } from '../verdict/options.js';
-import type { EvidenceVerdict } from '../verdict/verdict.js';
-import { urlVerifier } from './url-request.js';
+import type { Expected, Input, UrlOptions } from '../verdict/options.ts';
+import type { EvidenceVerdict } from '../verdict/verdict.ts';
+import { urlVerifier } from './url-request.ts';
 
 /**
  * Sends a new challenge to an application's `/attestation`, and returns only if its evidence is accepted. This is the

@@ -1,7 +1,7 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { cborArray, cborBytes, cborText } from '../../lib/encoding/cbor-write.js';
-import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.js';
-import { documentCbor, malformedDocument } from './document-cbor.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { cborArray, cborBytes, cborText } from '../../lib/encoding/cbor-write.ts';
+import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.ts';
+import { documentCbor, malformedDocument } from './document-cbor.ts';
 
 /**
  * Largest document. An NSM answers with at most 12 288 bytes (notes/attestation.md section 1.6); the rest is for

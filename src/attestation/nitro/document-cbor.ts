@@ -1,5 +1,5 @@
-import { CborError, type CborValue, decodeCbor } from '../../lib/encoding/cbor.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { CborError, type CborValue, decodeCbor } from '../../lib/encoding/cbor.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** @throws VerificationError NSM_DOCUMENT_MALFORMED, always. */
 export function malformedDocument(what: string, options?: { readonly cause?: unknown }): never {

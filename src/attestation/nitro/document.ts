@@ -1,7 +1,7 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.js';
-import { splitCoseSign1 } from './cose-sign1.js';
-import { documentCbor, malformedDocument } from './document-cbor.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.ts';
+import { splitCoseSign1 } from './cose-sign1.ts';
+import { documentCbor, malformedDocument } from './document-cbor.ts';
 
 /** AWS signs the documents of both under one root. */
 export type NitroPlatform = 'nitro-enclave' | 'aws-nitro-tpm';

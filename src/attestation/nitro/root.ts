@@ -1,6 +1,6 @@
-import { AWS_NITRO_ENCLAVES_ROOT_G1 } from '../roots/aws-nitro-enclaves-root-g1.js';
-import type { TrustRoots } from '../trust-roots.js';
-import type { NitroPlatform } from './document.js';
+import { AWS_NITRO_ENCLAVES_ROOT_G1 } from '../roots/aws-nitro-enclaves-root-g1.ts';
+import type { TrustRoots } from '../trust-roots.ts';
+import type { NitroPlatform } from './document.ts';
 
 const AWS_ROOT = Uint8Array.from(Buffer.from(AWS_NITRO_ENCLAVES_ROOT_G1, 'base64'));
 

@@ -1,6 +1,6 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { quotedPcr } from '../tpm/pcrs.js';
-import type { NsmDocument } from './document.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { quotedPcr } from '../tpm/pcrs.ts';
+import type { NsmDocument } from './document.ts';
 
 /** The PCRs that identify the OS image on a NitroTPM: boot application, Secure Boot policy, kernel command line. */
 export const BOOT_PCRS: readonly number[] = [4, 7, 12];

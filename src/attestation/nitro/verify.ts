@@ -1,17 +1,17 @@
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import type { CborMap } from '../../lib/encoding/cbor.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { PKIX_OID } from '../../lib/x509/oids.js';
-import { isP384Key, isP384Signature, P384_SIGNATURE_BYTES } from '../../lib/x509/p384-signature.js';
-import type { VerifiedPath } from '../../lib/x509/path.js';
-import { earliestEnd } from '../../lib/x509/time-window.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
-import { CertificateMemory, parseAnchor } from '../certificate-memory.js';
-import { type CoseSign1, sigStructure, splitCoseSign1 } from './cose-sign1.js';
-import { type NitroPlatform, type NsmDocument, parseNsmPayload } from './document.js';
-import { malformedDocument } from './document-cbor.js';
-import { verifyEvidencePath } from '../evidence-path.js';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import type { CborMap } from '../../lib/encoding/cbor.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { PKIX_OID } from '../../lib/x509/oids.ts';
+import { isP384Key, isP384Signature, P384_SIGNATURE_BYTES } from '../../lib/x509/p384-signature.ts';
+import type { VerifiedPath } from '../../lib/x509/path.ts';
+import { earliestEnd } from '../../lib/x509/time-window.ts';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.ts';
+import { CertificateMemory, parseAnchor } from '../certificate-memory.ts';
+import { type CoseSign1, sigStructure, splitCoseSign1 } from './cose-sign1.ts';
+import { type NitroPlatform, type NsmDocument, parseNsmPayload } from './document.ts';
+import { malformedDocument } from './document-cbor.ts';
+import { verifyEvidencePath } from '../evidence-path.ts';
 
 /** COSE header labels and the one algorithm an NSM signs with (RFC 9052 section 3.1, RFC 9053 section 2.1). */
 const LABEL_ALGORITHM = 1;

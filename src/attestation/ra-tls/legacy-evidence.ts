@@ -1,8 +1,8 @@
-import { RUNTIME_EVENT_TYPE } from '../event-log/runtime-event.js';
-import { parseEventLog } from '../event-log/tdx-event-json.js';
-import type { Attestation } from '../evidence/attestation.js';
-import { parseQuote } from '../tdx/quote.js';
-import { wireFor } from '../wire/decode.js';
+import { RUNTIME_EVENT_TYPE } from '../event-log/runtime-event.ts';
+import { parseEventLog } from '../event-log/tdx-event-json.ts';
+import type { Attestation } from '../evidence/attestation.ts';
+import { parseQuote } from '../tdx/quote.ts';
+import { wireFor } from '../wire/decode.ts';
 
 /**
  * Converts the evidence of older certificates, a TDX quote and an event log, into an attestation. All run-time events

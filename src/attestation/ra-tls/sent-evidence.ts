@@ -1,11 +1,11 @@
-import { certificateReportData } from '../../lib/crypto/report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { type CertificateEvidence, readEvidence } from '../../lib/x509/dstack-extensions.js';
-import type { Attestation } from '../evidence/attestation.js';
-import { decodeAttestation } from '../wire/decode.js';
-import { legacyAttestation } from './legacy-evidence.js';
+import { certificateReportData } from '../../lib/crypto/report-data.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { type CertificateEvidence, readEvidence } from '../../lib/x509/dstack-extensions.ts';
+import type { Attestation } from '../evidence/attestation.ts';
+import { decodeAttestation } from '../wire/decode.ts';
+import { legacyAttestation } from './legacy-evidence.ts';
 
 /** Evidence as a peer sent it, not decoded yet: that is done on a worker thread. */
 export interface SentEvidence {

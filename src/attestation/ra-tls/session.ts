@@ -1,8 +1,8 @@
-import { type SessionBinding, sessionReportData } from '../../lib/crypto/session-report-data.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
-import { machineDifference } from '../evidence/same-machine.js';
-import type { VerifiedAttestation } from '../evidence/verified.js';
+import { type SessionBinding, sessionReportData } from '../../lib/crypto/session-report-data.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { AttestationVerifier } from '../evidence/attestation-verifier.ts';
+import { machineDifference } from '../evidence/same-machine.ts';
+import type { VerifiedAttestation } from '../evidence/verified.ts';
 
 /**
  * Verifies that the holder of `binding.spki` made the evidence for this connection, after the nonce was chosen.

@@ -1,6 +1,6 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { SNP_PRODUCTS, type SnpProduct } from '../sev-snp/product.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { SNP_PRODUCTS, type SnpProduct } from '../sev-snp/product.ts';
 
 /** AMD's root certificate (ARK) of a product line, DER. */
 export function amdRoot(product: SnpProduct): Uint8Array {

@@ -1,15 +1,15 @@
 import { createHash } from 'node:crypto';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { parseAnchor } from '../certificate-memory.js';
-import { amdProductOfRoot } from './amd-roots.js';
-import { nvidiaRoots } from './nvidia-roots.js';
-import { vendorRoots } from './vendor-roots.js';
-import { NO_SNP_ROOTS, type TrustRoots } from '../trust-roots.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { readCertificateFile } from '../../lib/x509/certificate-file.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { parseAnchor } from '../certificate-memory.ts';
+import { amdProductOfRoot } from './amd-roots.ts';
+import { nvidiaRoots } from './nvidia-roots.ts';
+import { vendorRoots } from './vendor-roots.ts';
+import { NO_SNP_ROOTS, type TrustRoots } from '../trust-roots.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { readCertificateFile } from '../../lib/x509/certificate-file.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 
 /** Technologies with roots of their own. GPUs are evidence beside that of a machine. */
 type Technology = keyof TrustRoots | 'gpu';

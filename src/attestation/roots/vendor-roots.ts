@@ -1,8 +1,8 @@
-import type { TrustRoots } from '../trust-roots.js';
-import { amdRoot } from './amd-roots.js';
-import { AWS_NITRO_ENCLAVES_ROOT_G1 } from './aws-nitro-enclaves-root-g1.js';
-import { GOOGLE_EK_AK_ROOT } from './google-ek-ak-root.js';
-import { INTEL_SGX_ROOT_CA } from './intel-sgx-root-ca.js';
+import type { TrustRoots } from '../trust-roots.ts';
+import { amdRoot } from './amd-roots.ts';
+import { AWS_NITRO_ENCLAVES_ROOT_G1 } from './aws-nitro-enclaves-root-g1.ts';
+import { GOOGLE_EK_AK_ROOT } from './google-ek-ak-root.ts';
+import { INTEL_SGX_ROOT_CA } from './intel-sgx-root-ca.ts';
 
 /**
  * The hardware vendors' own trust anchors, decoded anew on each call so that no caller can alter another's.

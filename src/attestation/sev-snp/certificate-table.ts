@@ -1,5 +1,5 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** GUIDs of the entries used, in their byte order in the table (AMD 56421, section "SNP Extended Guest Request"). */
 export const TABLE_GUID = {

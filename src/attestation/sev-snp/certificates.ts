@@ -1,7 +1,7 @@
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import type { CertificateMemory } from '../certificate-memory.js';
-import { malformedCertificates, parseCertificateTable, TABLE_GUID } from './certificate-table.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import type { CertificateMemory } from '../certificate-memory.ts';
+import { malformedCertificates, parseCertificateTable, TABLE_GUID } from './certificate-table.ts';
 
 /**
  * The key that signs reports: derived from the chip (VCEK), or from a secret AMD shares with a cloud provider (VLEK).

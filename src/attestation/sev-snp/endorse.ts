@@ -1,23 +1,23 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import type { SevSnpCode } from '../../lib/errors/codes/sev-snp.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import type { CertificateFile } from '../../lib/x509/certificate-file.js';
-import { type RevocationList, serialKey } from '../../lib/x509/crl.js';
-import { isP384Key, isP384Signature } from '../../lib/x509/p384-signature.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { earliestEnd } from '../../lib/x509/time-window.js';
-import type { CertificateMemory } from '../certificate-memory.js';
-import { isSignedByAny } from '../chained-certificates.js';
-import { verifyEvidencePath } from '../evidence-path.js';
-import type { SnpRoots } from '../trust-roots.js';
-import type { CarriedCertificates, Endorsement } from './certificates.js';
-import { type EndorsedKey, endorsedKeyOf } from './endorsement-extensions.js';
-import type { KeyService } from './key-service.js';
-import { hardwareId, productOf, SNP_PRODUCTS, type SnpProduct, tcbOf } from './product.js';
-import type { SnpReport } from './report.js';
-import { snpRoot } from './root.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import type { SevSnpCode } from '../../lib/errors/codes/sev-snp.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import type { CertificateFile } from '../../lib/x509/certificate-file.ts';
+import { type RevocationList, serialKey } from '../../lib/x509/crl.ts';
+import { isP384Key, isP384Signature } from '../../lib/x509/p384-signature.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { earliestEnd } from '../../lib/x509/time-window.ts';
+import type { CertificateMemory } from '../certificate-memory.ts';
+import { isSignedByAny } from '../chained-certificates.ts';
+import { verifyEvidencePath } from '../evidence-path.ts';
+import type { SnpRoots } from '../trust-roots.ts';
+import type { CarriedCertificates, Endorsement } from './certificates.ts';
+import { type EndorsedKey, endorsedKeyOf } from './endorsement-extensions.ts';
+import type { KeyService } from './key-service.ts';
+import { hardwareId, productOf, SNP_PRODUCTS, type SnpProduct, tcbOf } from './product.ts';
+import type { SnpReport } from './report.ts';
+import { snpRoot } from './root.ts';
 
 export interface EndorseOptions {
   /** Unix seconds. */

@@ -1,7 +1,7 @@
-import { DerError, readDer, TAG } from '../../lib/encoding/der.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { SNP_PRODUCTS, type SnpProduct, type SnpTcb } from './product.js';
+import { DerError, readDer, TAG } from '../../lib/encoding/der.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { SNP_PRODUCTS, type SnpProduct, type SnpTcb } from './product.ts';
 
 /** AMD's OID arc for extensions of VCEK and VLEK certificates (AMD 57230, table "VCEK Certificate Extensions"). */
 const ARC = '1.3.6.1.4.1.3704.1.';

@@ -1,7 +1,7 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { type CpuId, productOf, tcbOf } from './product.js';
-import type { SnpReport } from './report.js';
-import type { SnpTcbRequirement, SnpTcbRequirements } from './tcb-requirements.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { type CpuId, productOf, tcbOf } from './product.ts';
+import type { SnpReport } from './report.ts';
+import type { SnpTcbRequirement, SnpTcbRequirements } from './tcb-requirements.ts';
 
 /** The TCB status of a machine's firmware. AMD publishes no status: only a minimum gives one. */
 export interface SnpFirmware {

@@ -1,6 +1,6 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CertificateFile, readCertificateFile } from '../../lib/x509/certificate-file.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { type CertificateFile, readCertificateFile } from '../../lib/x509/certificate-file.ts';
 
 export const NO_AMD_FILES: CertificateFile = { certificates: [], lists: [] };
 

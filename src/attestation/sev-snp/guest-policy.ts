@@ -1,6 +1,6 @@
-import type { SevSnpCode } from '../../lib/errors/codes/sev-snp.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { SnpReport } from './report.js';
+import type { SevSnpCode } from '../../lib/errors/codes/sev-snp.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { SnpReport } from './report.ts';
 
 /** Bits of the guest policy (AMD 56860, table "Guest Policy"). */
 const POLICY = {

@@ -1,16 +1,16 @@
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import type { RevocationList } from '../../lib/x509/crl.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import type { CertificateFetcher, CertificateSourceKind } from '../certificate-fetcher.js';
-import { CertificateMemory } from '../certificate-memory.js';
-import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
-import { type Endorsement, readCertificate } from './certificates.js';
-import { hardwareId, type SnpProduct, tcbOf } from './product.js';
-import type { SnpReport } from './report.js';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import type { RevocationList } from '../../lib/x509/crl.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import type { CertificateFetcher, CertificateSourceKind } from '../certificate-fetcher.ts';
+import { CertificateMemory } from '../certificate-memory.ts';
+import { isSignedByAny, vouchedFor } from '../chained-certificates.ts';
+import { type Endorsement, readCertificate } from './certificates.ts';
+import { hardwareId, type SnpProduct, tcbOf } from './product.ts';
+import type { SnpReport } from './report.ts';
 
 /** A chain has an intermediate and a root; the limit leaves room for a service that adds certificates. */
 const MAX_CHAIN = 4;

@@ -1,10 +1,10 @@
-import { MAX_INIT_SCRIPTS } from '../launch/compose-digests.js';
-import { shortQuote } from '../../lib/encoding/printable.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { measuredName, namedProvider, providerMeasuredAs } from '../key-providers.js';
+import { MAX_INIT_SCRIPTS } from '../launch/compose-digests.ts';
+import { shortQuote } from '../../lib/encoding/printable.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex, parseHex } from '../../lib/encoding/hex.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { measuredName, namedProvider, providerMeasuredAs } from '../key-providers.ts';
 
 const DOMAIN = Buffer.from('dstack-mr-config-v3:\0', 'latin1');
 /** Of the document, in errors. */

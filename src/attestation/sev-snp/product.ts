@@ -1,4 +1,4 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** An AMD product line with its own root key (ARK), spelled as by AMD's Key Distribution Service. */
 export type SnpProduct = 'Genoa' | 'Milan' | 'Turin';

@@ -1,6 +1,6 @@
-import { isAllZero } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { CpuId } from './product.js';
+import { isAllZero } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { CpuId } from './product.ts';
 
 /** Length of every attestation report (AMD 56860, table "ATTESTATION_REPORT structure"). */
 export const SNP_REPORT_LENGTH = 1184;

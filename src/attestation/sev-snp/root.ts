@@ -1,10 +1,10 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { isSignedBy } from '../../lib/x509/signature.js';
-import { parseAnchor } from '../certificate-memory.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { isSignedBy } from '../../lib/x509/signature.ts';
+import { parseAnchor } from '../certificate-memory.ts';
 
 /**
  * Parses an AMD root (ARK): a self-signed CA certificate (notes/attestation.md section 5.6). Its validity in time is not

@@ -1,7 +1,7 @@
-import { readEnum } from '../../lib/encoding/enum.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
+import { readEnum } from '../../lib/encoding/enum.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { FormatError, readOrThrow } from '../../lib/errors/format-error.ts';
 
 /** The lowest acceptable security patch levels of one kind of CPU (notes/attestation.md section 5.3). */
 export interface SnpTcbRequirement {

@@ -1,17 +1,17 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { CertificateFile } from '../../lib/x509/certificate-file.js';
-import type { CertificateFetcher } from '../certificate-fetcher.js';
-import { CertificateMemory } from '../certificate-memory.js';
-import type { SnpRoots } from '../trust-roots.js';
-import { carriedCertificates, type Endorsement } from './certificates.js';
-import { type EndorsedSigner, endorseSigner } from './endorse.js';
-import { judgeFirmware, type SnpFirmware } from './firmware.js';
-import { NO_AMD_FILES } from './given-files.js';
-import { checkGuestPolicy, isDebugGuest } from './guest-policy.js';
-import { KeyService } from './key-service.js';
-import type { SnpReport } from './report.js';
-import type { SnpTcbRequirements } from './tcb-requirements.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { CertificateFile } from '../../lib/x509/certificate-file.ts';
+import type { CertificateFetcher } from '../certificate-fetcher.ts';
+import { CertificateMemory } from '../certificate-memory.ts';
+import type { SnpRoots } from '../trust-roots.ts';
+import { carriedCertificates, type Endorsement } from './certificates.ts';
+import { type EndorsedSigner, endorseSigner } from './endorse.ts';
+import { judgeFirmware, type SnpFirmware } from './firmware.ts';
+import { NO_AMD_FILES } from './given-files.ts';
+import { checkGuestPolicy, isDebugGuest } from './guest-policy.ts';
+import { KeyService } from './key-service.ts';
+import type { SnpReport } from './report.ts';
+import type { SnpTcbRequirements } from './tcb-requirements.ts';
 
 /** Inputs that the relying party may add to the evidence. */
 export interface SnpInputs {

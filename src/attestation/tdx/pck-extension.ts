@@ -1,6 +1,6 @@
-import { children, type DerNode, expectTag, readDer, TAG } from '../../lib/encoding/der.js';
-import { oid } from '../../lib/encoding/der-write.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { children, type DerNode, expectTag, readDer, TAG } from '../../lib/encoding/der.ts';
+import { oid } from '../../lib/encoding/der-write.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** Intel's SGX extension of a PCK certificate (Intel SGX PCK Certificate and CRL Profile Specification). */
 export const PCK_EXTENSION_OID = '1.2.840.113741.1.13.1';

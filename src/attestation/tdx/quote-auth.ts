@@ -1,6 +1,6 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { QuoteReader } from './quote-reader.js';
-import { parseSgxReport, SGX_REPORT_LENGTH, type SgxReport } from './sgx-report.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { QuoteReader } from './quote-reader.ts';
+import { parseSgxReport, SGX_REPORT_LENGTH, type SgxReport } from './sgx-report.ts';
 
 /** Identifies the platform's certificate: type 5 is a PEM chain, types 2 and 3 an encrypted PPID. */
 export interface CertificationData {

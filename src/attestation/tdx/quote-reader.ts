@@ -1,5 +1,5 @@
-import { ByteReader } from '../../lib/encoding/byte-reader.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { ByteReader } from '../../lib/encoding/byte-reader.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** Longest accepted quote; also bounds every variable length inside (real ones take about 5 KiB). */
 export const MAX_QUOTE_LENGTH = 1 << 20;

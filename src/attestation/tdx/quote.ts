@@ -1,7 +1,7 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseQuoteAuth, type QuoteAuth } from './quote-auth.js';
-import { MAX_QUOTE_LENGTH, QuoteReader } from './quote-reader.js';
-import { parseSgxReport, SGX_REPORT_LENGTH, type SgxReport } from './sgx-report.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseQuoteAuth, type QuoteAuth } from './quote-auth.ts';
+import { MAX_QUOTE_LENGTH, QuoteReader } from './quote-reader.ts';
+import { parseSgxReport, SGX_REPORT_LENGTH, type SgxReport } from './sgx-report.ts';
 
 export const TEE_TYPE_SGX = 0;
 export const TEE_TYPE_TDX = 0x81;

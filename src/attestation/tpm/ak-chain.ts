@@ -1,16 +1,16 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import type { RevocationList } from '../../lib/x509/crl.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { issuerCertificateUrl, revocationListUrl } from '../../lib/x509/aia-urls.js';
-import { RevocationChecker } from '../../lib/x509/revocation.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
-import { allowedUrl, type CertificateFetcher } from '../certificate-fetcher.js';
-import { CertificateMemory, parseAnchor } from '../certificate-memory.js';
-import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
-import { notUnderRoot, verifyEvidencePath } from '../evidence-path.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import type { RevocationList } from '../../lib/x509/crl.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { issuerCertificateUrl, revocationListUrl } from '../../lib/x509/aia-urls.ts';
+import { RevocationChecker } from '../../lib/x509/revocation.ts';
+import type { TimeWindow } from '../../lib/x509/time-window.ts';
+import { allowedUrl, type CertificateFetcher } from '../certificate-fetcher.ts';
+import { CertificateMemory, parseAnchor } from '../certificate-memory.ts';
+import { isSignedByAny, vouchedFor } from '../chained-certificates.ts';
+import { notUnderRoot, verifyEvidencePath } from '../evidence-path.ts';
 
 /** Extended key usage of vTPM certificates that have one: tcg-kp-EKCertificate (notes/attestation.md section 8). */
 const EKU_VTPM = '2.23.133.8.1';

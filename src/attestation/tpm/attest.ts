@@ -1,5 +1,5 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { TpmReader } from './reader.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { TpmReader } from './reader.ts';
 
 /** PCRs selected from one bank. */
 export interface PcrSelection {

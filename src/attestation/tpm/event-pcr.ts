@@ -1,10 +1,10 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { BOOT_MR_DONE } from '../event-log/boundary.js';
-import { replayWithMark } from '../event-log/replay.js';
-import type { RuntimeEvent } from '../evidence/attestation.js';
-import { type Pcrs, quotedPcr } from './pcrs.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { BOOT_MR_DONE } from '../event-log/boundary.ts';
+import { replayWithMark } from '../event-log/replay.ts';
+import type { RuntimeEvent } from '../evidence/attestation.ts';
+import { type Pcrs, quotedPcr } from './pcrs.ts';
 
 /**
  * Checks that the whole run-time event log replays to PCR 14.

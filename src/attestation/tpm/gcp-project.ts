@@ -1,9 +1,9 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { children, DerError, type DerNode, expectTag, readDer, TAG } from '../../lib/encoding/der.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { orNull } from '../../lib/errors/base.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
-import { subjectNameDer } from '../../lib/x509/name.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { children, DerError, type DerNode, expectTag, readDer, TAG } from '../../lib/encoding/der.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import type { Certificate } from '../../lib/x509/certificate.ts';
+import { subjectNameDer } from '../../lib/x509/name.ts';
 
 /** Google's extension about the instance: a sequence of zone, project number, project id, instance id, name and security properties. */
 export const GCE_INSTANCE_INFO_OID = '1.3.6.1.4.1.11129.2.1.21';

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { malformedLog } from '../event-log/log-error.js';
-import type { PcrValue, TpmEvent } from '../evidence/attestation.js';
-import type { TpmAttest } from './attest.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { malformedLog } from '../event-log/log-error.ts';
+import type { PcrValue, TpmEvent } from '../evidence/attestation.ts';
+import type { TpmAttest } from './attest.ts';
 
 const TPM_ALG_SHA256 = 0x000b;
 const PCR_BYTES = 32;

@@ -1,5 +1,5 @@
-import { ByteReader } from '../../lib/encoding/byte-reader.js';
-import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.js';
+import { ByteReader } from '../../lib/encoding/byte-reader.ts';
+import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** Bounded big-endian reads, as TPM structures are marshalled (TPM 2.0 Library Part 2, section 4.10). */
 export class TpmReader extends ByteReader {

@@ -1,8 +1,8 @@
 import { verify } from 'node:crypto';
-import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
-import { TpmReader } from './reader.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.ts';
+import { TpmReader } from './reader.ts';
 
 const TPM_ALG_SHA256 = 0x000b;
 const TPM_ALG_RSASSA = 0x0014;

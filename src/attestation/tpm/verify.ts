@@ -1,13 +1,13 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { earliestEnd } from '../../lib/x509/time-window.js';
-import type { TpmEvent, TpmQuote } from '../evidence/attestation.js';
-import { type AkChainOptions, verifyAkChain } from './ak-chain.js';
-import { parseTpmAttest } from './attest.js';
-import { gcpProjectOf } from './gcp-project.js';
-import { checkedPcrs, checkFirmwareLog, type Pcrs } from './pcrs.js';
-import { checkTpmSignature } from './signature.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { earliestEnd } from '../../lib/x509/time-window.ts';
+import type { TpmEvent, TpmQuote } from '../evidence/attestation.ts';
+import { type AkChainOptions, verifyAkChain } from './ak-chain.ts';
+import { parseTpmAttest } from './attest.ts';
+import { gcpProjectOf } from './gcp-project.ts';
+import { checkedPcrs, checkFirmwareLog, type Pcrs } from './pcrs.ts';
+import { checkTpmSignature } from './signature.ts';
 
 /** Contents of a genuine vTPM quote. */
 export interface VerifiedTpmQuote {

@@ -1,5 +1,5 @@
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { TCB_STATUSES } from '../dcap/tcb-status.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { TCB_STATUSES } from '../dcap/tcb-status.ts';
 
 /** The findings other than Intel's statuses and advisories that a verdict accepts by name. */
 export const WAIVERS = [

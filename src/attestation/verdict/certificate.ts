@@ -1,11 +1,11 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { publicKeyOf } from '../../lib/x509/path.js';
-import { isSignedBy } from '../../lib/x509/signature.js';
-import { assertWithin } from '../../lib/x509/time-window.js';
-import type { Check } from './verdict.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { publicKeyOf } from '../../lib/x509/path.ts';
+import { isSignedBy } from '../../lib/x509/signature.ts';
+import { assertWithin } from '../../lib/x509/time-window.ts';
+import type { Check } from './verdict.ts';
 
 /**
  * Checks the certificate that carries evidence: validity and signatures, as far up as its chain goes. No root is trusted

@@ -1,14 +1,14 @@
-import { reportDataDigest } from '../../lib/crypto/report-data-hash.js';
+import { reportDataDigest } from '../../lib/crypto/report-data-hash.ts';
 import {
   CHALLENGE_MARK,
   challengeReportData,
   appDataReportData,
   REPORT_DATA_TAG,
-} from '../../lib/crypto/report-data.js';
-import { LEAST_SITE_CHALLENGE_BYTES, SITE_MARK } from '../../lib/crypto/site-statement.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { boundGpusOf } from '../forms/gpu-answer.js';
-import { gpuBindingReportData } from '../gpu/binding.js';
+} from '../../lib/crypto/report-data.ts';
+import { LEAST_SITE_CHALLENGE_BYTES, SITE_MARK } from '../../lib/crypto/site-statement.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { boundGpusOf } from '../forms/gpu-answer.ts';
+import { gpuBindingReportData } from '../gpu/binding.ts';
 
 export const GPU_CHALLENGE_BYTES = 32;
 const RIGHT = `SHA-512("${REPORT_DATA_TAG.challenge}:" ‖ challenge)`;

@@ -1,9 +1,9 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { ImageBasis } from '../appraisal/named-image.js';
-import type { Confirmed } from './examine.js';
-import type { Check, CheckName, EvidenceVerdict, Refusal, TlsKey } from './verdict.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { ImageBasis } from '../appraisal/named-image.ts';
+import type { Confirmed } from './examine.ts';
+import type { Check, CheckName, EvidenceVerdict, Refusal, TlsKey } from './verdict.ts';
 
 /** The checks so far, and what a verdict needs beside them. */
 export interface Findings extends Pick<EvidenceVerdict, 'checks' | 'simulated' | 'gpus' | 'claims'> {

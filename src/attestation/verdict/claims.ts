@@ -1,19 +1,19 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { QuoteVerdict } from '../dcap/verify-quote.js';
-import { measuredAppEpoch } from '../evidence/app-epoch.js';
-import { measuresEvents } from '../evidence/measured-events.js';
-import { appInfo, nitroImageHash } from '../evidence/measurements.js';
-import type { AppInfo } from '../../lib/x509/app-info-extension.js';
-import type { VerifiedAttestation } from '../evidence/verified.js';
-import type { NsmDocument } from '../nitro/document.js';
-import { BOOT_PCRS, bootPcrDigest } from '../nitro/tpm-pcrs.js';
-import type { VerifiedNsmDocument } from '../nitro/verify.js';
-import { cpuidText, levelsOf } from '../sev-snp/firmware.js';
-import type { SnpReport } from '../sev-snp/report.js';
-import type { SnpVerdict } from '../sev-snp/verify.js';
-import type { TdReport } from '../tdx/quote.js';
-import type { SgxReport } from '../tdx/sgx-report.js';
-import type { Claims } from './verdict.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { QuoteVerdict } from '../dcap/verify-quote.ts';
+import { measuredAppEpoch } from '../evidence/app-epoch.ts';
+import { measuresEvents } from '../evidence/measured-events.ts';
+import { appInfo, nitroImageHash } from '../evidence/measurements.ts';
+import type { AppInfo } from '../../lib/x509/app-info-extension.ts';
+import type { VerifiedAttestation } from '../evidence/verified.ts';
+import type { NsmDocument } from '../nitro/document.ts';
+import { BOOT_PCRS, bootPcrDigest } from '../nitro/tpm-pcrs.ts';
+import type { VerifiedNsmDocument } from '../nitro/verify.ts';
+import { cpuidText, levelsOf } from '../sev-snp/firmware.ts';
+import type { SnpReport } from '../sev-snp/report.ts';
+import type { SnpVerdict } from '../sev-snp/verify.ts';
+import type { TdReport } from '../tdx/quote.ts';
+import type { SgxReport } from '../tdx/sgx-report.ts';
+import type { Claims } from './verdict.ts';
 
 export function quoteClaims({ report, version, status, advisoryIds, fmspc, ppid, validUntil }: QuoteVerdict): Claims {
   return {

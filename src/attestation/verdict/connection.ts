@@ -1,16 +1,16 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { ANY_TCB } from '../appraisal/policy.js';
-import { type Findings, firstRefusal, isSevSnp, notAttestedConnection } from './check.js';
-import type { Request } from './request.js';
-import { judgeServerKey, type KeySources, type Outcome } from './server-key.js';
-import type { TlsKey } from './verdict.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { ANY_TCB } from '../appraisal/policy.ts';
+import { type Findings, firstRefusal, isSevSnp, notAttestedConnection } from './check.ts';
+import type { Request } from './request.ts';
+import { judgeServerKey, type KeySources, type Outcome } from './server-key.ts';
+import type { TlsKey } from './verdict.ts';
 
 const MAX_CHAIN = 16;
 

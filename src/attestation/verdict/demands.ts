@@ -1,12 +1,12 @@
 // Every verdict makes these demands. Each is met by a check that has passed, or waived by a name that the verifier accepts.
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { Waiver } from './accepted-names.js';
-import { checkOf, type Findings, isEnclave, isSevSnp, notAttestedConnection } from './check.js';
-import type { Need } from './input-names.js';
-import { LOCAL_PROVIDER } from './kms.js';
-import type { Asked } from './rows.js';
-import type { Check, CheckName, Refusal } from './verdict.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import type { Waiver } from './accepted-names.ts';
+import { checkOf, type Findings, isEnclave, isSevSnp, notAttestedConnection } from './check.ts';
+import type { Need } from './input-names.ts';
+import { LOCAL_PROVIDER } from './kms.ts';
+import type { Asked } from './rows.ts';
+import type { Check, CheckName, Refusal } from './verdict.ts';
 
 /** A demand that is not met, and what would meet it: an input, or else a name to accept. */
 export interface Unmet {

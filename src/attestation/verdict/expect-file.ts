@@ -1,10 +1,10 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { isJsonObject, withInherited } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { isAdvisory, isStatus } from './accepted-names.js';
-import { readExpected } from './expected-values.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { isJsonObject, withInherited } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { isAdvisory, isStatus } from './accepted-names.ts';
+import { readExpected } from './expected-values.ts';
 
 /** The file that an application's owner publishes for verifiers. The fields are those of `Expected`, in hex. */
 export interface ExpectFile {

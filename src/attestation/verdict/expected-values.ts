@@ -1,12 +1,12 @@
-import { isBytes } from '../../lib/encoding/bytes.js';
-import { readEnum } from '../../lib/encoding/enum.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { bytesOfHex } from '../forms/byte-text.js';
-import { hasProjectsWithoutGcp, type PlatformRules, readGcpProject } from '../platform-rules.js';
-import { PLATFORMS } from '../tee-variant.js';
-import { readAccepted } from './accepted-names.js';
-import type { Expected } from './options.js';
+import { isBytes } from '../../lib/encoding/bytes.ts';
+import { readEnum } from '../../lib/encoding/enum.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { bytesOfHex } from '../forms/byte-text.ts';
+import { hasProjectsWithoutGcp, type PlatformRules, readGcpProject } from '../platform-rules.ts';
+import { PLATFORMS } from '../tee-variant.ts';
+import { readAccepted } from './accepted-names.ts';
+import type { Expected } from './options.ts';
 
 /** The accepted values; null for any. */
 export type OneOf = readonly Uint8Array[] | null;

@@ -1,21 +1,21 @@
-import type { Claim } from '../appraisal/claim.js';
-import { checkImage } from '../appraisal/image.js';
-import type { ImageRules } from '../appraisal/known-images.js';
-import type { ImageBasis } from '../appraisal/named-image.js';
-import type { Binding } from '../forms/evidence.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { whyNoAnswer } from './challenge.js';
-import type { Findings } from './check.js';
-import type { Confirmed } from './examine.js';
-import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.js';
-import { kmsChecks } from './kms.js';
-import { platformChecks } from './platform.js';
-import type { Check, CheckName, Refusal } from './verdict.js';
+import type { Claim } from '../appraisal/claim.ts';
+import { checkImage } from '../appraisal/image.ts';
+import type { ImageRules } from '../appraisal/known-images.ts';
+import type { ImageBasis } from '../appraisal/named-image.ts';
+import type { Binding } from '../forms/evidence.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { whyNoAnswer } from './challenge.ts';
+import type { Findings } from './check.ts';
+import type { Confirmed } from './examine.ts';
+import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.ts';
+import { kmsChecks } from './kms.ts';
+import { platformChecks } from './platform.ts';
+import type { Check, CheckName, Refusal } from './verdict.ts';
 
 /** Checks that evidence attests the key it came with. */
 export function bindingCheck(binding: Binding | null, { reportData }: Confirmed): Check {

@@ -1,11 +1,11 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { boundGpusOf } from '../forms/gpu-answer.js';
-import { gpuBindingReportData } from '../gpu/binding.js';
-import { answersTo, GPU_CHALLENGE_BYTES } from './challenge.js';
-import type { ExpectedBytes } from './expected-values.js';
-import type { ExpectedGpus } from './options.js';
-import type { Request } from './request.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { boundGpusOf } from '../forms/gpu-answer.ts';
+import { gpuBindingReportData } from '../gpu/binding.ts';
+import { answersTo, GPU_CHALLENGE_BYTES } from './challenge.ts';
+import type { ExpectedBytes } from './expected-values.ts';
+import type { ExpectedGpus } from './options.ts';
+import type { Request } from './request.ts';
 
 /** Bundles of one machine: GPUs and switches may come apart. */
 const MAX_BUNDLES = 8;

@@ -1,4 +1,4 @@
-import type { GpuStatement } from './gpu-statement.js';
+import type { GpuStatement } from './gpu-statement.ts';
 
 /** The GPUs, and by how sure it is what is said about them. */
 export function gpuFacts(gpus: readonly GpuStatement[]): readonly (readonly [string, string])[] {

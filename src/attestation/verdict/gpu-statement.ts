@@ -1,5 +1,5 @@
-import type { GpuBootEvent } from '../gpu/boot-event.js';
-import type { DeviceClaims } from '../gpu/claims.js';
+import type { GpuBootEvent } from '../gpu/boot-event.ts';
+import type { DeviceClaims } from '../gpu/claims.ts';
 
 /** The verdict on one GPU or switch of a machine, ordered by certainty. */
 export interface GpuStatement {

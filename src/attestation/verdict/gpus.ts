@@ -1,22 +1,22 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { gpusAtBoot } from '../evidence/measured-events.js';
-import { gpuNonce } from '../gpu/binding.js';
-import { assertProtected, type GpuBootEvent, gpuBootEvent } from '../gpu/boot-event.js';
-import { type GpuAtBoot, readBootRecord } from '../gpu/boot-record.js';
-import type { DeviceClaims } from '../gpu/claims.js';
-import { parseGpuBundle } from '../gpu/evidence.js';
-import type { GpuAnswers } from '../gpu/options.js';
-import { assertVerified, judgeGpus } from '../gpu/verify.js';
-import { foreignGpuRoots } from '../roots/given-roots.js';
-import { nvidiaRoots } from '../roots/nvidia-roots.js';
-import { checkOf, firstRefusal, isRefusal } from './check.js';
-import type { Confirmed } from './examine.js';
-import { type GpuStatement, notProven } from './gpu-statement.js';
-import type { ExpectedGpus } from './options.js';
-import type { Request } from './request.js';
-import type { Check } from './verdict.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { gpusAtBoot } from '../evidence/measured-events.ts';
+import { gpuNonce } from '../gpu/binding.ts';
+import { assertProtected, type GpuBootEvent, gpuBootEvent } from '../gpu/boot-event.ts';
+import { type GpuAtBoot, readBootRecord } from '../gpu/boot-record.ts';
+import type { DeviceClaims } from '../gpu/claims.ts';
+import { parseGpuBundle } from '../gpu/evidence.ts';
+import type { GpuAnswers } from '../gpu/options.ts';
+import { assertVerified, judgeGpus } from '../gpu/verify.ts';
+import { foreignGpuRoots } from '../roots/given-roots.ts';
+import { nvidiaRoots } from '../roots/nvidia-roots.ts';
+import { checkOf, firstRefusal, isRefusal } from './check.ts';
+import type { Confirmed } from './examine.ts';
+import { type GpuStatement, notProven } from './gpu-statement.ts';
+import type { ExpectedGpus } from './options.ts';
+import type { Request } from './request.ts';
+import type { Check } from './verdict.ts';
 
 /**
  * Judges the GPUs of a machine whose own evidence is genuine. Nothing is looked up for a machine that is refused.

@@ -1,7 +1,7 @@
 // The words of a verdict for an image on a cloud with a virtual TPM. They are no warning, because honest machines on
 // those platforms can show nothing better, and the verifier has named the platform.
-import type { ImageBasis } from '../appraisal/named-image.js';
-import type { ImageVoucher } from './verdict.js';
+import type { ImageBasis } from '../appraisal/named-image.ts';
+import type { ImageVoucher } from './verdict.ts';
 
 interface Caveat {
   /** For the first line. */

@@ -1,14 +1,14 @@
 // Fetches what upstream's dstack-ingress publishes: docs/design/verification.md, "Sites behind dstack-ingress".
-import { paddedReportData } from '../../lib/crypto/report-data.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { publicKeysInPem } from '../forms/certificate.js';
-import type { Binding } from '../forms/evidence.js';
-import { certificatesInList, type ListedFile, MAX_LIST_BYTES } from '../forms/ingress-list.js';
-import { MAX_INPUT_BYTES, readEvidence } from '../forms/read-evidence.js';
+import { paddedReportData } from '../../lib/crypto/report-data.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { publicKeysInPem } from '../forms/certificate.ts';
+import type { Binding } from '../forms/evidence.ts';
+import { certificatesInList, type ListedFile, MAX_LIST_BYTES } from '../forms/ingress-list.ts';
+import { MAX_INPUT_BYTES, readEvidence } from '../forms/read-evidence.ts';
 
 /** A stranger has written the list, so it must not decide how many requests are made. */
 const MAX_FETCHED_CERTIFICATES = 4;

@@ -1,9 +1,9 @@
-import { readEvidence } from '../forms/read-evidence.js';
-import { checkOf, type Findings, firstRefusal } from './check.js';
-import { judgeMachine } from './machine.js';
-import type { Expected, TcbPolicy } from './options.js';
-import { type AnswerOptions, readRequest } from './request.js';
-import type { Refusal } from './verdict.js';
+import { readEvidence } from '../forms/read-evidence.ts';
+import { checkOf, type Findings, firstRefusal } from './check.ts';
+import { judgeMachine } from './machine.ts';
+import type { Expected, TcbPolicy } from './options.ts';
+import { type AnswerOptions, readRequest } from './request.ts';
+import type { Refusal } from './verdict.ts';
 
 export interface Inspection extends Findings {
   /** null if the evidence is genuine, has acceptable firmware, and has the values that were expected. */

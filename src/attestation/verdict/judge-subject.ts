@@ -1,17 +1,17 @@
 // Each kind of subject has one function here, which names what proves that its evidence is fresh.
-import { hex } from '../../lib/encoding/hex.js';
-import type { UnboundGpus } from '../forms/gpu-answer.js';
-import { checkOf, type Findings, firstRefusal } from './check.js';
-import type { ExpectedBytes } from './expected-values.js';
-import { withGpuBinding } from './gpu-demands.js';
-import { judgeMachine } from './machine.js';
-import type { Request } from './request.js';
-import type { Asked } from './rows.js';
-import { statedData, withSite } from './site.js';
-import type { GpusAlone, Machine, MachineWithGpus, SiteStatement, Subject } from './subject.js';
-import { isUndecided } from './summary.js';
-import { withUnboundGpus } from './unbound-gpus.js';
-import type { Check } from './verdict.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { UnboundGpus } from '../forms/gpu-answer.ts';
+import { checkOf, type Findings, firstRefusal } from './check.ts';
+import type { ExpectedBytes } from './expected-values.ts';
+import { withGpuBinding } from './gpu-demands.ts';
+import { judgeMachine } from './machine.ts';
+import type { Request } from './request.ts';
+import type { Asked } from './rows.ts';
+import { statedData, withSite } from './site.ts';
+import type { GpusAlone, Machine, MachineWithGpus, SiteStatement, Subject } from './subject.ts';
+import { isUndecided } from './summary.ts';
+import { withUnboundGpus } from './unbound-gpus.ts';
+import type { Check } from './verdict.ts';
 
 export interface Judged {
   readonly found: Findings;

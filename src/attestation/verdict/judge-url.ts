@@ -1,18 +1,18 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { retryAfterMs } from '../../lib/encoding/retry-after.js';
-import { isError, messageChain, orNull } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { MAX_INPUT_BYTES, readEvidence } from '../forms/read-evidence.js';
-import { siteIn } from '../forms/site.js';
-import { jsonIn } from '../forms/unwrap.js';
-import { boundedBody, type Fetch } from '../public-services.js';
-import { newChallenge, newSiteChallenge } from './challenge.js';
-import { checkOf } from './check.js';
-import { findIngress, type Ingress } from './ingress.js';
-import { type DetailedVerdict, judgeAnswer, type Origin } from './judge-answer.js';
-import { type AnswerOptions, readRequest } from './request.js';
-import type { SecondAnswer } from './server-key.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { retryAfterMs } from '../../lib/encoding/retry-after.ts';
+import { isError, messageChain, orNull } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { MAX_INPUT_BYTES, readEvidence } from '../forms/read-evidence.ts';
+import { siteIn } from '../forms/site.ts';
+import { jsonIn } from '../forms/unwrap.ts';
+import { boundedBody, type Fetch } from '../public-services.ts';
+import { newChallenge, newSiteChallenge } from './challenge.ts';
+import { checkOf } from './check.ts';
+import { findIngress, type Ingress } from './ingress.ts';
+import { type DetailedVerdict, judgeAnswer, type Origin } from './judge-answer.ts';
+import { type AnswerOptions, readRequest } from './request.ts';
+import type { SecondAnswer } from './server-key.ts';
 
 /** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
 export const ANSWER_MS = 35_000;

@@ -1,15 +1,15 @@
 // Checks where a machine has its keys from. A host that may choose the KMS can choose its own, and then knows every key.
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { tryRead } from '../../lib/errors/format-error.js';
-import type { AppInfo } from '../../lib/x509/app-info-extension.js';
-import { kmsRootIn, namesKms, namesLocalProvider, unknownProviderIn, whyNoKmsRoot } from '../event-log/kms-root.js';
-import type { ExpectedBytes } from './expected-values.js';
-import type { Check } from './verdict.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex, parseHex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { tryRead } from '../../lib/errors/format-error.ts';
+import type { AppInfo } from '../../lib/x509/app-info-extension.ts';
+import { kmsRootIn, namesKms, namesLocalProvider, unknownProviderIn, whyNoKmsRoot } from '../event-log/kms-root.ts';
+import type { ExpectedBytes } from './expected-values.ts';
+import type { Check } from './verdict.ts';
 
 const name = 'kms-root';
 /** The value of the check for a local key provider that nothing pins. */

@@ -1,16 +1,16 @@
-import { DEFAULT_AMD_KDS_URL } from '../certificate-fetcher.js';
-import { claims } from '../event-log/boundary.js';
-import { VerifierCache } from '../evidence/verifier-cache.js';
-import type { Evidence } from '../forms/evidence.js';
-import { areVendorRoots, candidateRoots } from '../roots/given-roots.js';
-import { certificateCheck } from './certificate.js';
-import { checksOfUnverified, type Findings, isRefusal } from './check.js';
-import { type Confirmed, examine } from './examine.js';
-import { bindingCheck, expectedChecks } from './expected.js';
-import { judgeMachineGpus } from './gpus.js';
-import type { ExpectedGpus } from './options.js';
-import type { Request } from './request.js';
-import type { Check } from './verdict.js';
+import { DEFAULT_AMD_KDS_URL } from '../certificate-fetcher.ts';
+import { claims } from '../event-log/boundary.ts';
+import { VerifierCache } from '../evidence/verifier-cache.ts';
+import type { Evidence } from '../forms/evidence.ts';
+import { areVendorRoots, candidateRoots } from '../roots/given-roots.ts';
+import { certificateCheck } from './certificate.ts';
+import { checksOfUnverified, type Findings, isRefusal } from './check.ts';
+import { type Confirmed, examine } from './examine.ts';
+import { bindingCheck, expectedChecks } from './expected.ts';
+import { judgeMachineGpus } from './gpus.ts';
+import type { ExpectedGpus } from './options.ts';
+import type { Request } from './request.ts';
+import type { Check } from './verdict.ts';
 
 /** Serves all verdicts of the library, the command and the page. */
 const SHARED_CACHE = new VerifierCache('any');

@@ -1,10 +1,10 @@
 // Says what to give so that a second try meets every demand. No step repeats a hash, a root or a project of the evidence,
 // since pasting one would make any machine pass.
-import { isAdvisory, isStatus } from './accepted-names.js';
-import { checkOf, isEnclave, isSevSnp } from './check.js';
-import type { Unmet } from './demands.js';
-import type { InputNames, Need } from './input-names.js';
-import type { Check, CheckName } from './verdict.js';
+import { isAdvisory, isStatus } from './accepted-names.ts';
+import { checkOf, isEnclave, isSevSnp } from './check.ts';
+import type { Unmet } from './demands.ts';
+import type { InputNames, Need } from './input-names.ts';
+import type { Check, CheckName } from './verdict.ts';
 
 const FIRMWARE: readonly CheckName[] = ['tcb-status', 'advisories'];
 

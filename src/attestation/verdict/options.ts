@@ -1,9 +1,9 @@
-import type { ImageRules } from '../appraisal/known-images.js';
-import type { AppraisalPolicy } from '../appraisal/policy.js';
-import type { GpuOptions } from '../gpu/options.js';
-import type { Fetch } from '../public-services.js';
-import type { SnpTcbRequirement } from '../sev-snp/tcb-requirements.js';
-import type { Sources } from '../sources.js';
+import type { ImageRules } from '../appraisal/known-images.ts';
+import type { AppraisalPolicy } from '../appraisal/policy.ts';
+import type { GpuOptions } from '../gpu/options.ts';
+import type { Fetch } from '../public-services.ts';
+import type { SnpTcbRequirement } from '../sev-snp/tcb-requirements.ts';
+import type { Sources } from '../sources.ts';
 
 /** Accepted states of firmware and microcode; by default up to date, with no open advisory. A verdict takes neither a grace period nor `any`. */
 export type TcbPolicy = Partial<

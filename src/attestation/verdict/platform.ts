@@ -1,9 +1,9 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { LaunchEvidence } from '../appraisal/image.js';
-import { allowedPlatforms, type PlatformRules } from '../platform-rules.js';
-import type { Platform } from '../tee-variant.js';
-import type { Confirmed } from './examine.js';
-import type { Check } from './verdict.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { LaunchEvidence } from '../appraisal/image.ts';
+import { allowedPlatforms, type PlatformRules } from '../platform-rules.ts';
+import type { Platform } from '../tee-variant.ts';
+import type { Confirmed } from './examine.ts';
+import type { Check } from './verdict.ts';
 
 const PLATFORM_OF: Readonly<Record<LaunchEvidence['kind'], Platform>> = {
   tdx: 'tdx',

@@ -1,8 +1,8 @@
-import type { ExpectFile } from './expect-file.js';
-import type { Expected } from './options.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { bytesOfHex } from '../forms/byte-text.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import type { ExpectFile } from './expect-file.ts';
+import type { Expected } from './options.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { bytesOfHex } from '../forms/byte-text.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 
 const SAME_QUESTION = [
   ['appId', 'appId', 'application id'],

@@ -1,19 +1,19 @@
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type ImageRules, NO_KNOWN_IMAGES } from '../appraisal/known-images.js';
-import { ANY_MEASUREMENT, type AppraisalPolicy, STRICT_POLICY } from '../appraisal/policy.js';
-import type { VerifierCache } from '../evidence/verifier-cache.js';
-import { assignRoots, type ExplicitRoot, readRoot } from '../roots/given-roots.js';
-import { readAmdFiles } from '../sev-snp/given-files.js';
-import { readSnpTcbRequirements } from '../sev-snp/tcb-requirements.js';
-import type { SnpInputs } from '../sev-snp/verify.js';
-import { NO_SOURCES, type Sources } from '../sources.js';
-import type { TrustRoots } from '../trust-roots.js';
-import { isAdvisory, isStatus, readAccepted } from './accepted-names.js';
-import type { Findings } from './check.js';
-import { type ExpectedBytes, readExpected } from './expected-values.js';
-import type { InputNames } from './input-names.js';
-import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.js';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { type ImageRules, NO_KNOWN_IMAGES } from '../appraisal/known-images.ts';
+import { ANY_MEASUREMENT, type AppraisalPolicy, STRICT_POLICY } from '../appraisal/policy.ts';
+import type { VerifierCache } from '../evidence/verifier-cache.ts';
+import { assignRoots, type ExplicitRoot, readRoot } from '../roots/given-roots.ts';
+import { readAmdFiles } from '../sev-snp/given-files.ts';
+import { readSnpTcbRequirements } from '../sev-snp/tcb-requirements.ts';
+import type { SnpInputs } from '../sev-snp/verify.ts';
+import { NO_SOURCES, type Sources } from '../sources.ts';
+import type { TrustRoots } from '../trust-roots.ts';
+import { isAdvisory, isStatus, readAccepted } from './accepted-names.ts';
+import type { Findings } from './check.ts';
+import { type ExpectedBytes, readExpected } from './expected-values.ts';
+import type { InputNames } from './input-names.ts';
+import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.ts';
 
 /** The roots and caches that a service keeps between verdicts. */
 export interface Engine {

@@ -1,12 +1,12 @@
-import { shortQuote } from '../../lib/encoding/printable.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { behindText } from '../dcap/components-behind.js';
-import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
-import { isTolerated } from './gpus.js';
-import { caveatOfBasis } from './image-basis.js';
-import { LOCAL_PROVIDER } from './kms.js';
-import { isUndecided } from './summary.js';
-import type { Check, CheckName, Row, RowName } from './verdict.js';
+import { shortQuote } from '../../lib/encoding/printable.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { behindText } from '../dcap/components-behind.ts';
+import { checkOf, type Findings, firstRefusal, isEnclave } from './check.ts';
+import { isTolerated } from './gpus.ts';
+import { caveatOfBasis } from './image-basis.ts';
+import { LOCAL_PROVIDER } from './kms.ts';
+import { isUndecided } from './summary.ts';
+import type { Check, CheckName, Row, RowName } from './verdict.ts';
 
 const passed = (name: RowName, detail: string): Row => ({ name, result: 'passed', detail });
 const notChecked = (name: RowName, detail: string): Row => ({ name, result: 'not checked', detail });

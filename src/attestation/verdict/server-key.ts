@@ -1,23 +1,23 @@
 // Checks a server's TLS key against a site statement, the evidence in its certificate, or the files of dstack-ingress.
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { machineDifference } from '../evidence/same-machine.js';
-import { evidenceInDer } from '../forms/certificate.js';
-import type { Evidence } from '../forms/evidence.js';
-import { evidenceIn, readEvidence } from '../forms/read-evidence.js';
-import { siteIn } from '../forms/site.js';
-import { unwrap } from '../forms/unwrap.js';
-import { encodeAttestation } from '../wire/decode.js';
-import { type Findings, firstRefusal } from './check.js';
-import { readExpected } from './expected-values.js';
-import type { Ingress } from './ingress.js';
-import { judgeMachine } from './machine.js';
-import type { Request } from './request.js';
-import { withSite } from './site.js';
-import type { Check } from './verdict.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { DstackError, messageChain, orNull } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { machineDifference } from '../evidence/same-machine.ts';
+import { evidenceInDer } from '../forms/certificate.ts';
+import type { Evidence } from '../forms/evidence.ts';
+import { evidenceIn, readEvidence } from '../forms/read-evidence.ts';
+import { siteIn } from '../forms/site.ts';
+import { unwrap } from '../forms/unwrap.ts';
+import { encodeAttestation } from '../wire/decode.ts';
+import { type Findings, firstRefusal } from './check.ts';
+import { readExpected } from './expected-values.ts';
+import type { Ingress } from './ingress.ts';
+import { judgeMachine } from './machine.ts';
+import type { Request } from './request.ts';
+import { withSite } from './site.ts';
+import type { Check } from './verdict.ts';
 
 /** The values of the check `connection`. */
 type Found =

@@ -1,11 +1,11 @@
 // Checks the statement of a site (spec/signed-data.md section 6).
-import { rootOf, siteReportData } from '../../lib/crypto/site-statement.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Site } from '../forms/site.js';
-import { unsafeAnswer } from './challenge.js';
-import { checkOf, type Findings } from './check.js';
-import type { Check } from './verdict.js';
+import { rootOf, siteReportData } from '../../lib/crypto/site-statement.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Site } from '../forms/site.ts';
+import { unsafeAnswer } from './challenge.ts';
+import { checkOf, type Findings } from './check.ts';
+import type { Check } from './verdict.ts';
 
 const NOT_STATED =
   'the evidence was not made for this challenge: its report data are not those of the keys and the proof in "site"';

@@ -1,16 +1,16 @@
 // Recognises what an input is evidence of. Nothing is verified here.
-import { orNull } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import type { Binding, Evidence } from '../forms/evidence.js';
-import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
-import { evidenceIn } from '../forms/read-evidence.js';
-import { type Site, siteIn } from '../forms/site.js';
-import type { Unwrapped } from '../forms/unwrap.js';
-import { allowedPlatforms } from '../platform-rules.js';
-import { answersTo } from './challenge.js';
-import { demandedGpus } from './gpu-demands.js';
-import type { ExpectedGpus } from './options.js';
-import type { Request } from './request.js';
+import { orNull } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import type { Binding, Evidence } from '../forms/evidence.ts';
+import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.ts';
+import { evidenceIn } from '../forms/read-evidence.ts';
+import { type Site, siteIn } from '../forms/site.ts';
+import type { Unwrapped } from '../forms/unwrap.ts';
+import { allowedPlatforms } from '../platform-rules.ts';
+import { answersTo } from './challenge.ts';
+import { demandedGpus } from './gpu-demands.ts';
+import type { ExpectedGpus } from './options.ts';
+import type { Request } from './request.ts';
 
 export type Subject = Machine | MachineWithGpus | GpusAlone | SiteStatement;
 

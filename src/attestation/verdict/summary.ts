@@ -1,10 +1,10 @@
-import { messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { LOCAL_PROVIDER } from './kms.js';
-import type { ImageBasis } from '../appraisal/named-image.js';
-import { checkOf } from './check.js';
-import { caveatOfBasis } from './image-basis.js';
-import type { Check, EvidenceVerdict, Row, RowName } from './verdict.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { LOCAL_PROVIDER } from './kms.ts';
+import type { ImageBasis } from '../appraisal/named-image.ts';
+import { checkOf } from './check.ts';
+import { caveatOfBasis } from './image-basis.ts';
+import type { Check, EvidenceVerdict, Row, RowName } from './verdict.ts';
 
 /** Something needed for the verdict is not to be had now. Says nothing about the evidence. */
 export function isUndecided({ refusal }: Pick<EvidenceVerdict, 'refusal'>): boolean {

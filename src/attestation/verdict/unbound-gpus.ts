@@ -1,18 +1,18 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { UnboundGpus } from '../forms/gpu-answer.js';
-import type { DeviceClaims } from '../gpu/claims.js';
-import { parseGpuBundle } from '../gpu/evidence.js';
-import { parseReport } from '../gpu/report.js';
-import { judgeGpus } from '../gpu/verify.js';
-import { foreignGpuRoots } from '../roots/given-roots.js';
-import { nvidiaRoots } from '../roots/nvidia-roots.js';
-import { checksWithOnly, type Findings } from './check.js';
-import { gpuChallenge } from './gpu-demands.js';
-import { isTolerated, NO_ANSWERS } from './gpus.js';
-import type { Request } from './request.js';
-import type { Check, Refusal } from './verdict.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { UnboundGpus } from '../forms/gpu-answer.ts';
+import type { DeviceClaims } from '../gpu/claims.ts';
+import { parseGpuBundle } from '../gpu/evidence.ts';
+import { parseReport } from '../gpu/report.ts';
+import { judgeGpus } from '../gpu/verify.ts';
+import { foreignGpuRoots } from '../roots/given-roots.ts';
+import { nvidiaRoots } from '../roots/nvidia-roots.ts';
+import { checksWithOnly, type Findings } from './check.ts';
+import { gpuChallenge } from './gpu-demands.ts';
+import { isTolerated, NO_ANSWERS } from './gpus.ts';
+import type { Request } from './request.ts';
+import type { Check, Refusal } from './verdict.ts';
 
 const NOT_ASKED =
   'nvidia_payload has reports, which nothing binds to this machine; name the number of GPUs to check them';

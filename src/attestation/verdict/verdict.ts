@@ -1,8 +1,8 @@
-import type { Claim, ClaimName } from '../appraisal/claim.js';
-import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { VerificationError } from '../../lib/errors/verification-error.js';
-import type { GpuStatement } from './gpu-statement.js';
+import type { Claim, ClaimName } from '../appraisal/claim.ts';
+import type { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { CollateralError } from '../../lib/errors/collateral-error.ts';
+import type { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { GpuStatement } from './gpu-statement.ts';
 
 /** The application that a hardware signature names; all values in hex. */
 export interface MeasuredApplication {

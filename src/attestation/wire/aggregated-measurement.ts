@@ -1,6 +1,6 @@
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { unverifiedAppInfo } from '../evidence/measurements.js';
-import { decodeAttestation } from './decode.js';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { unverifiedAppInfo } from '../evidence/measurements.ts';
+import { decodeAttestation } from './decode.ts';
 
 /**
  * The measurement under which a policy lists the machine that made `attestation`; empty when it has none. Verifies

@@ -1,11 +1,11 @@
-import { isMapMarker } from '../../lib/encoding/msgpack.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Attestation, RuntimeEvent } from '../evidence/attestation.js';
-import { MAX_ATTESTATION_BYTES } from './limits.js';
-import { malformed } from './malformed.js';
-import { decodeV0, encodeV0, isV0Encodable } from './v0.js';
-import { decodeV1 } from './v1-read.js';
-import { encodeV1 } from './v1-write.js';
+import { isMapMarker } from '../../lib/encoding/msgpack.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { Attestation, RuntimeEvent } from '../evidence/attestation.ts';
+import { MAX_ATTESTATION_BYTES } from './limits.ts';
+import { malformed } from './malformed.ts';
+import { decodeV0, encodeV0, isV0Encodable } from './v0.ts';
+import { decodeV1 } from './v1-read.ts';
+import { encodeV1 } from './v1-write.ts';
 
 /**
  * Decodes a versioned attestation of at most 512 KiB. The first byte tells V0 (SCALE) from V1 (MessagePack); trailing

@@ -1,6 +1,6 @@
-import { asTdxEvent } from '../event-log/runtime-event.js';
-import type { Attestation, RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
-import { encodeAttestation, wireFor } from './decode.js';
+import { asTdxEvent } from '../event-log/runtime-event.ts';
+import type { Attestation, RuntimeEvent, TdxEvent } from '../evidence/attestation.ts';
+import { encodeAttestation, wireFor } from './decode.ts';
 
 const EMPTY = new Uint8Array();
 

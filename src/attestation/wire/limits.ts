@@ -1,4 +1,4 @@
-export { MAX_ATTESTATION_BYTES } from '../../lib/x509/evidence-limit.js';
+export { MAX_ATTESTATION_BYTES } from '../../lib/x509/evidence-limit.ts';
 
 /** Events in each of its logs; real ones have a few dozen. */
 export const MAX_EVENTS = 1024;

@@ -1,4 +1,4 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** @throws VerificationError ATTESTATION_MALFORMED, always. */
 export function malformed(what: string, options?: { readonly cause?: unknown }): never {

@@ -1,8 +1,8 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isAcpiData } from '../event-log/ccel.js';
-import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
-import type { Attestation, TdxEvent } from '../evidence/attestation.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isAcpiData } from '../event-log/ccel.ts';
+import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.ts';
+import type { Attestation, TdxEvent } from '../evidence/attestation.ts';
 
 const EMPTY = new Uint8Array();
 

@@ -1,7 +1,7 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
-import { ScaleError, ScaleReader } from '../../lib/encoding/scale.js';
-import { ScaleWriter } from '../../lib/encoding/scale-write.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.ts';
+import { ScaleError, ScaleReader } from '../../lib/encoding/scale.ts';
+import { ScaleWriter } from '../../lib/encoding/scale-write.ts';
 import {
   type Attestation,
   type PlatformEvidence,
@@ -9,9 +9,9 @@ import {
   type TdxEvent,
   TPM_PLATFORMS,
   type TpmQuote,
-} from '../evidence/attestation.js';
-import { MAX_ATTESTATION_BYTES, MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
-import { malformed } from './malformed.js';
+} from '../evidence/attestation.ts';
+import { MAX_ATTESTATION_BYTES, MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.ts';
+import { malformed } from './malformed.ts';
 
 /** Limit of each field: that of the whole attestation. */
 const MAX = MAX_ATTESTATION_BYTES;

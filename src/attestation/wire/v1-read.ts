@@ -1,5 +1,5 @@
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
-import { MsgpackError, MsgpackReader } from '../../lib/encoding/msgpack.js';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.ts';
+import { MsgpackError, MsgpackReader } from '../../lib/encoding/msgpack.ts';
 import {
   bytes,
   type FieldSpec,
@@ -13,16 +13,16 @@ import {
   type StructOf,
   text,
   u32,
-} from '../../lib/encoding/msgpack-struct.js';
+} from '../../lib/encoding/msgpack-struct.ts';
 import {
   type Attestation,
   type PlatformEvidence,
   type StackEvidence,
   TPM_PLATFORMS,
   type TpmQuote,
-} from '../evidence/attestation.js';
-import { MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
-import { malformed } from './malformed.js';
+} from '../evidence/attestation.ts';
+import { MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.ts';
+import { malformed } from './malformed.ts';
 
 const eventVersion: FieldSpec<1 | 2>['read'] = (reader, what) => {
   const version = reader.uint(what, 0xffff_ffff);

@@ -1,5 +1,5 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { MsgpackWriter } from '../../lib/encoding/msgpack-write.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { MsgpackWriter } from '../../lib/encoding/msgpack-write.ts';
 import type {
   Attestation,
   PlatformEvidence,
@@ -7,7 +7,7 @@ import type {
   StackEvidence,
   TdxEvent,
   TpmQuote,
-} from '../evidence/attestation.js';
+} from '../evidence/attestation.ts';
 
 /**
  * Encodes the V1 (MessagePack) form: named maps in declaration order, `kind` before `data`, plain byte

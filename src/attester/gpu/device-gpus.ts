@@ -1,14 +1,14 @@
 import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { bootRecordEvidence, MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { loadNative } from '../../native/loader.js';
-import { noGpuEvidence } from './no-gpus.js';
-import { encodeBundle, nvidiaEvidence } from './nvidia-bundle.js';
-import { pciSerialNumber } from './pci-serial.js';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.ts';
+import { bootRecordEvidence, MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { loadNative } from '../../native/loader.ts';
+import { noGpuEvidence } from './no-gpus.ts';
+import { encodeBundle, nvidiaEvidence } from './nvidia-bundle.ts';
+import { pciSerialNumber } from './pci-serial.ts';
 
 /** By NVML's number. The name is only a hint: verifiers take the model from the certificates. */
 const ARCHITECTURES: Readonly<Record<number, string>> = { 9: 'HOPPER', 10: 'BLACKWELL', 13: 'RUBIN' };
@@ -37,7 +37,7 @@ export function deviceGpus(options = GPU_DEFAULTS): GpuSource {
       if (!existsSync(driver)) throw noGpuEvidence("NVIDIA's driver is not loaded");
       const tool = nvattest.find((path) => existsSync(path));
       if (tool !== undefined) {
-        const { askNvattest } = await import('./nvattest.js');
+        const { askNvattest } = await import('./nvattest.ts');
         return (await askNvattest(tool, nonce, timeoutMs)).map(nvidiaEvidence);
       }
       const library = nvml.find((path) => existsSync(path));
@@ -59,7 +59,7 @@ export function deviceGpus(options = GPU_DEFAULTS): GpuSource {
       }
       const library = nvml.find((path) => existsSync(path));
       if (library === undefined) throw new EvidenceSourceError('DEVICE_ABSENT', 'this image has no libnvidia-ml.so.1');
-      const { readNvmlFigures } = await import('./nvml-figures.js');
+      const { readNvmlFigures } = await import('./nvml-figures.ts');
       const figures = await readNvmlFigures(library, options.figuresTimeoutMs);
       const gpus = await Array.fromAsync(figures.gpus, async (gpu) => ({
         ...gpu,

@@ -1,5 +1,5 @@
-import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
 
 /** The source of a machine without GPUs. */
 export function noGpus(reason: string): GpuSource {

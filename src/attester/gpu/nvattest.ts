@@ -1,15 +1,15 @@
 import { execFile, type ExecFileException } from 'node:child_process';
-import { MAX_BUNDLE_LENGTH, parseGpuBundle } from '../../attestation/gpu/evidence.js';
-import { readOpaqueData } from '../../attestation/gpu/opaque-data.js';
-import { FIELD, isOn } from '../../attestation/gpu/report-fields.js';
-import { parseReport } from '../../attestation/gpu/report.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { deviceFailed } from '../device-failure.js';
+import { MAX_BUNDLE_LENGTH, parseGpuBundle } from '../../attestation/gpu/evidence.ts';
+import { readOpaqueData } from '../../attestation/gpu/opaque-data.ts';
+import { FIELD, isOn } from '../../attestation/gpu/report-fields.ts';
+import { parseReport } from '../../attestation/gpu/report.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { deviceFailed } from '../device-failure.ts';
 
 /** Characters of the tool's own words in an error. */
 const MAX_COMPLAINT = 300;

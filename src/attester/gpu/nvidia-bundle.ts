@@ -1,5 +1,5 @@
-import type { GpuEvidence } from '../../attestation/evidence/gpu-source.js';
-import { hex } from '../../lib/encoding/hex.js';
+import type { GpuEvidence } from '../../attestation/evidence/gpu-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
 
 /** One GPU's answer to a nonce. */
 export interface GpuAnswer {

@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process';
-import type { GpuFigures } from '../../attestation/evidence/gpu-source.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { defaultAddonPath } from '../../native/addon-path.js';
-import { deviceFailed } from '../device-failure.js';
+import type { GpuFigures } from '../../attestation/evidence/gpu-source.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { defaultAddonPath } from '../../native/addon-path.ts';
+import { deviceFailed } from '../device-failure.ts';
 
 /** Takes the paths of the addon and of the library. The answer has a line of its own: the library may print too. */
 const READER = `require(process.argv[1]).nvmlFigures({ libraryPath: process.argv[2] }).then(

@@ -1,6 +1,6 @@
-import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { QuoteService } from '../quote-service.js';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { QuoteService } from '../quote-service.ts';
 
 /**
  * Lets the GPUs sign one nonce at a time, for callers in turn and within their deadlines.

@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { NativeBinding, TpmDevice } from '../../native/binding.js';
-import { TpmReader } from '../../attestation/tpm/reader.js';
-import { deviceFailed } from '../device-failure.js';
-import { exists } from '../device-file.js';
-import { TPM_RC_AGAIN, TPM_ST } from './constants.js';
-import { encodeTpmCommand, type TpmCommand } from './marshal.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { NativeBinding, TpmDevice } from '../../native/binding.ts';
+import { TpmReader } from '../../attestation/tpm/reader.ts';
+import { deviceFailed } from '../device-failure.ts';
+import { exists } from '../device-file.ts';
+import { TPM_RC_AGAIN, TPM_ST } from './constants.ts';
+import { encodeTpmCommand, type TpmCommand } from './marshal.ts';
 
 /** Attempts before a TPM that keeps asking for a retry counts as busy. */
 const TRIES = 5;

@@ -1,7 +1,7 @@
-import { uint32 } from '../../lib/encoding/bytes.js';
-import type { TpmClient } from './client.js';
-import { TPM_RH } from './constants.js';
-import { type TpmCommand, tpmSized, tpmU16 } from './marshal.js';
+import { uint32 } from '../../lib/encoding/bytes.ts';
+import type { TpmClient } from './client.ts';
+import { TPM_RH } from './constants.ts';
+import { type TpmCommand, tpmSized, tpmU16 } from './marshal.ts';
 
 /** TPM2B_SENSITIVE_CREATE with an empty password and no data. */
 const NO_SECRETS = tpmSized(Buffer.alloc(4));

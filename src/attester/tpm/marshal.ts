@@ -1,5 +1,5 @@
-import { uint32 } from '../../lib/encoding/bytes.js';
-import { TPM_ALG, TPM_CC, TPM_RS_PW, TPM_ST, type TpmCommandName } from './constants.js';
+import { uint32 } from '../../lib/encoding/bytes.ts';
+import { TPM_ALG, TPM_CC, TPM_RS_PW, TPM_ST, type TpmCommandName } from './constants.ts';
 
 /** A command before it is marshalled. */
 export interface TpmCommand {

@@ -1,9 +1,9 @@
-import { type TpmClient, type TpmOptions, TpmRefusal, withTpm } from './client.js';
-import { TPM_RC } from './constants.js';
-import { passwordSession } from './marshal.js';
-import { nvName, readNvWith, writeNvWith } from './nv.js';
-import { authorize, withSaltedSession } from './salted-session.js';
-import { withTemporaryIndex } from './temporary-index.js';
+import { type TpmClient, type TpmOptions, TpmRefusal, withTpm } from './client.ts';
+import { TPM_RC } from './constants.ts';
+import { passwordSession } from './marshal.ts';
+import { nvName, readNvWith, writeNvWith } from './nv.ts';
+import { authorize, withSaltedSession } from './salted-session.ts';
+import { withTemporaryIndex } from './temporary-index.ts';
 
 const BUFFER_BYTES = 8192;
 

@@ -1,8 +1,8 @@
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { deviceFailed } from '../device-failure.js';
-import type { TpmClient } from './client.js';
-import { TPM_RH } from './constants.js';
-import { tpmSized, tpmU16 } from './marshal.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { deviceFailed } from '../device-failure.ts';
+import type { TpmClient } from './client.ts';
+import { TPM_RH } from './constants.ts';
+import { tpmSized, tpmU16 } from './marshal.ts';
 
 /** Bytes per read or write that every TPM allows. */
 const CHUNK = 1024;

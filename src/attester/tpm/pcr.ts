@@ -1,9 +1,9 @@
-import type { PcrValue } from '../../attestation/evidence/attestation.js';
-import { uint32 } from '../../lib/encoding/bytes.js';
-import { deviceFailed } from '../device-failure.js';
-import type { TpmClient } from './client.js';
-import { TPM_ALG } from './constants.js';
-import { sha256Selection, tpmU16 } from './marshal.js';
+import type { PcrValue } from '../../attestation/evidence/attestation.ts';
+import { uint32 } from '../../lib/encoding/bytes.ts';
+import { deviceFailed } from '../device-failure.ts';
+import type { TpmClient } from './client.ts';
+import { TPM_ALG } from './constants.ts';
+import { sha256Selection, tpmU16 } from './marshal.ts';
 
 const DIGEST_BYTES = 32;
 

@@ -1,12 +1,12 @@
-import type { TpmQuote } from '../../attestation/evidence/attestation.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { deviceFailed } from '../device-failure.js';
-import type { TpmClient } from './client.js';
-import { TPM_ALG } from './constants.js';
-import { createEndorsementPrimary, flushContext } from './context.js';
-import { sha256Selection, tpmSized, tpmU16 } from './marshal.js';
-import { readNv } from './nv.js';
-import { readPcrs } from './pcr.js';
+import type { TpmQuote } from '../../attestation/evidence/attestation.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { deviceFailed } from '../device-failure.ts';
+import type { TpmClient } from './client.ts';
+import { TPM_ALG } from './constants.ts';
+import { createEndorsementPrimary, flushContext } from './context.ts';
+import { sha256Selection, tpmSized, tpmU16 } from './marshal.ts';
+import { readNv } from './nv.ts';
+import { readPcrs } from './pcr.ts';
 
 /** Firmware, boot loader, and the run-time events (notes/attestation.md section 1.7). */
 const QUOTED_PCRS = [0, 2, 14] as const;

@@ -1,6 +1,6 @@
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import type { TpmClient } from './client.js';
-import type { TpmCommand } from './marshal.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import type { TpmClient } from './client.ts';
+import type { TpmCommand } from './marshal.ts';
 
 /** A command that timed out still occupies the TPM. The next one waits for it, for this many deadlines. */
 const RELEASE_ATTEMPTS = 6;

@@ -1,11 +1,11 @@
 import { createHash, createHmac, createPublicKey, publicEncrypt, randomBytes } from 'node:crypto';
-import { uint32 } from '../../lib/encoding/bytes.js';
-import { readOrFail } from '../device-failure.js';
-import type { TpmClient } from './client.js';
-import { TPM_ALG, TPM_CC, TPM_RH } from './constants.js';
-import { createEndorsementPrimary, flushContext } from './context.js';
-import { type TpmCommand, tpmSized, tpmU16 } from './marshal.js';
-import { thenRelease } from './release.js';
+import { uint32 } from '../../lib/encoding/bytes.ts';
+import { readOrFail } from '../device-failure.ts';
+import type { TpmClient } from './client.ts';
+import { TPM_ALG, TPM_CC, TPM_RH } from './constants.ts';
+import { createEndorsementPrimary, flushContext } from './context.ts';
+import { type TpmCommand, tpmSized, tpmU16 } from './marshal.ts';
+import { thenRelease } from './release.ts';
 
 const MODULUS_BYTES = 256;
 const NONCE_BYTES = 64;

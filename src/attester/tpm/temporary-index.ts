@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
-import { uint32 } from '../../lib/encoding/bytes.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { type TpmClient, TpmRefusal } from './client.js';
-import { TPM_ALG, TPM_RC, TPM_RH } from './constants.js';
-import { type TpmCommand, tpmSized, tpmU16 } from './marshal.js';
-import { release, thenRelease } from './release.js';
+import { uint32 } from '../../lib/encoding/bytes.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { type TpmClient, TpmRefusal } from './client.ts';
+import { TPM_ALG, TPM_RC, TPM_RH } from './constants.ts';
+import { type TpmCommand, tpmSized, tpmU16 } from './marshal.ts';
+import { release, thenRelease } from './release.ts';
 
 const FIRST_INDEX = 0x0100_0000;
 const TPM_CAP_HANDLES = 1;

@@ -1,7 +1,7 @@
-import { AgentConnection, type ClientOptions } from '../../../sdk/typescript/src/agent-connection.js';
-import { DstackError } from '../../../sdk/typescript/src/dstack-error.js';
-import { isoTime } from '../../attestation/verdict/claims.js';
-import type { AgentRequestOf } from '../../client/messages.js';
+import { AgentConnection, type ClientOptions } from '../../../sdk/typescript/src/agent-connection.ts';
+import { DstackError } from '../../../sdk/typescript/src/dstack-error.ts';
+import { isoTime } from '../../attestation/verdict/claims.ts';
+import type { AgentRequestOf } from '../../client/messages.ts';
 
 export interface Identity {
   /** null without a valid SVID. Its end is in unix seconds. */

@@ -1,6 +1,6 @@
-import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { EpochPair } from '../../guest-agent/epoch-keys.js';
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { EpochPair } from '../../guest-agent/epoch-keys.ts';
 
 export interface KeySource extends Partial<EpochPair> {
   /** Unix socket or URL; missing for the usual socket. */

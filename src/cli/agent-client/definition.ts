@@ -1,9 +1,9 @@
 import { Command } from 'commander';
-import type { DstackClient } from '../../../sdk/typescript/src/index.js';
-import type { CommandResult } from '../command-result.js';
-import type { KeyOptions } from './key.js';
-import { endpointOption, epochArgument, once } from '../option-values.js';
-import { printOnTerminal, terminalIo } from '../terminal-io.js';
+import type { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import type { CommandResult } from '../command-result.ts';
+import type { KeyOptions } from './key.ts';
+import { endpointOption, epochArgument, once } from '../option-values.ts';
+import { printOnTerminal, terminalIo } from '../terminal-io.ts';
 
 interface AgentOptions {
   /** Unix socket or URL; missing for the usual socket. */
@@ -27,7 +27,7 @@ export function keyCommand(): Command {
     )
     .option('--app-epoch <number>', "the same for the application's keys", epochArgument)
     .action(async (name: string, options: AgentOptions & KeyOptions) => {
-      const { getKey } = await import('./key.js');
+      const { getKey } = await import('./key.ts');
       await ask(options, () => getKey(name, options, terminalIo()));
     });
   return new Command('key').description('keys of this application').addCommand(get);
@@ -56,7 +56,7 @@ export function quoteCommand(): Command {
   )
     .option('--report-data <hex>', "data for the hardware to sign, at most 64 bytes; never a caller's bytes", '')
     .action(async (options: AgentOptions & { reportData: string }) => {
-      const { getQuote } = await import('./quote.js');
+      const { getQuote } = await import('./quote.ts');
       await ask(options, (agent) => getQuote(agent, options.reportData));
     });
 }
@@ -64,7 +64,7 @@ export function quoteCommand(): Command {
 export function infoCommand(): Command {
   return agentCommand('info', 'what the guest agent says about the application and its machine').action(
     async (options: AgentOptions) => {
-      const { getInfo } = await import('./info.js');
+      const { getInfo } = await import('./info.ts');
       await ask(options, getInfo);
     },
   );
@@ -73,7 +73,7 @@ export function infoCommand(): Command {
 export function statusCommand(): Command {
   return agentCommand('status', 'whether the guest agent serves, and renews the identity').action(
     async (options: AgentOptions) => {
-      const { getStatus } = await import('./status.js');
+      const { getStatus } = await import('./status.ts');
       await ask(options, (agent) => getStatus(agent, options.endpoint));
     },
   );
@@ -89,6 +89,6 @@ function agentCommand(name: string, description: string): Command {
 
 /** Runs a command that asks the guest agent of this machine, and prints its result. */
 async function ask(options: AgentOptions, run: (agent: DstackClient) => Promise<CommandResult>): Promise<void> {
-  const sdk = await import('../../../sdk/typescript/src/dstack-client.js');
+  const sdk = await import('../../../sdk/typescript/src/dstack-client.ts');
   await printOnTerminal(options.json, () => run(new sdk.DstackClient(options.endpoint)));
 }

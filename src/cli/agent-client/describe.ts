@@ -1,4 +1,4 @@
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
 
 /** Words for `key_provider_info`, JSON text of name and id; "" for none. */
 export function keySource(info: string): string {

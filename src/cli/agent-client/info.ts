@@ -1,7 +1,7 @@
-import type { DstackClient } from '../../../sdk/typescript/src/index.js';
-import type { CommandResult } from '../command-result.js';
-import { table } from '../table.js';
-import { keySource } from './describe.js';
+import type { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import type { CommandResult } from '../command-result.ts';
+import { table } from '../table.ts';
+import { keySource } from './describe.ts';
 
 /** `dstack info`: what the guest agent says about the application and its machine. */
 export async function getInfo(agent: DstackClient): Promise<CommandResult> {

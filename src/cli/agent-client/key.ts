@@ -1,7 +1,7 @@
-import { CommandError } from '../../lib/errors/command-error.js';
-import { askKey, epochOptionsText, type KeySource } from './ask-key.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { CommandOutput, CommandResult } from '../command-result.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { askKey, epochOptionsText, type KeySource } from './ask-key.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { CommandOutput, CommandResult } from '../command-result.ts';
 
 export interface KeyOptions extends KeySource {
   readonly hex?: boolean;

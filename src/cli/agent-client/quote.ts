@@ -1,7 +1,7 @@
-import type { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { readHex } from '../../lib/encoding/hex.js';
-import { readNamed } from '../run-command.js';
-import type { CommandResult } from '../command-result.js';
+import type { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { readHex } from '../../lib/encoding/hex.ts';
+import { readNamed } from '../run-command.ts';
+import type { CommandResult } from '../command-result.ts';
 
 const MAX_REPORT_DATA = 64;
 

@@ -1,8 +1,8 @@
-import type { DstackClient } from '../../../sdk/typescript/src/index.js';
-import type { CommandResult } from '../command-result.js';
-import { table } from '../table.js';
-import { askIdentity, isRefusal } from './ask-identity.js';
-import { keySource } from './describe.js';
+import type { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import type { CommandResult } from '../command-result.ts';
+import { table } from '../table.ts';
+import { askIdentity, isRefusal } from './ask-identity.ts';
+import { keySource } from './describe.ts';
 
 /** `dstack status`: whether the guest agent serves applications, which one, and whether that has its identity. */
 export async function getStatus(agent: DstackClient, endpoint: string | undefined): Promise<CommandResult> {

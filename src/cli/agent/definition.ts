@@ -1,6 +1,6 @@
 import { Command } from 'commander';
-import { limitAgentHeap } from '../../daemon/heap-limits.js';
-import { startsQuickly, turnToStart } from '../../lib/config/quick-start.js';
+import { limitAgentHeap } from '../../daemon/heap-limits.ts';
+import { startsQuickly, turnToStart } from '../../lib/config/quick-start.ts';
 
 export function agentCommand(): Command {
   return new Command('agent')
@@ -9,7 +9,7 @@ export function agentCommand(): Command {
     .option('-w, --watchdog', 'show the service manager that the agent answers, as often as it asks to', false)
     .action(async ({ config, watchdog }: { config?: string; watchdog: boolean }) => {
       if (!startsQuickly()) await limitAgentHeap();
-      const { runAgent } = await import('./run.js');
+      const { runAgent } = await import('./run.ts');
       await turnToStart();
       await runAgent(config ?? null, watchdog);
     });

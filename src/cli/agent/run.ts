@@ -1,18 +1,18 @@
-import { createGuestAgentApp } from '../../app/agent/guest-agent.js';
-import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
-import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
-import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
-import { agentConfigErrors } from '../../app/config-errors.js';
-import { configReload } from '../../daemon/config-reload.js';
-import { rustLogLevel } from '../../daemon/rust-log.js';
-import { serve } from '../../daemon/serve.js';
-import { becomeService } from '../../daemon/service-process.js';
-import { keepHeapTrimmed } from '../../daemon/trim-heap.js';
-import { feedWatchdog } from '../../daemon/watchdog.js';
-import { startTracing } from '../../daemon/telemetry/tracing.js';
-import type { AgentListeners } from '../../app/agent/external-listener.js';
-import { curlOf, placeOf } from '../announcement.js';
-import { table } from '../table.js';
+import { createGuestAgentApp } from '../../app/agent/guest-agent.ts';
+import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.ts';
+import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.ts';
+import { agentConfigErrors } from '../../app/config-errors.ts';
+import { configReload } from '../../daemon/config-reload.ts';
+import { rustLogLevel } from '../../daemon/rust-log.ts';
+import { serve } from '../../daemon/serve.ts';
+import { becomeService } from '../../daemon/service-process.ts';
+import { keepHeapTrimmed } from '../../daemon/trim-heap.ts';
+import { feedWatchdog } from '../../daemon/watchdog.ts';
+import { startTracing } from '../../daemon/telemetry/tracing.ts';
+import type { AgentListeners } from '../../app/agent/external-listener.ts';
+import { curlOf, placeOf } from '../announcement.ts';
+import { table } from '../table.ts';
 
 /**
  * Runs the guest agent until it is stopped.

@@ -1,12 +1,12 @@
-import type { ResponseOf } from '../../client/messages.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { unwrapResponse } from '../../lib/encoding/saved-response.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readWholeFile, FileError } from '../../lib/files/read-file.js';
-import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../kms/audit/read-checkpoint.js';
-import { callUrl } from '../call-url.js';
-import { readNamed } from '../run-command.js';
+import type { ResponseOf } from '../../client/messages.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { unwrapResponse } from '../../lib/encoding/saved-response.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readWholeFile, FileError } from '../../lib/files/read-file.ts';
+import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../kms/audit/read-checkpoint.ts';
+import { callUrl } from '../call-url.ts';
+import { readNamed } from '../run-command.ts';
 
 const MAX_BYTES = 2 * 1024 * 1024;
 const CALL_MS = 10_000;

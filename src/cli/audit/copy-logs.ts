@@ -1,21 +1,21 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { statedEnd } from '../../kms/audit/chain.js';
-import { logDirectory } from '../../kms/audit/epoch-logs.js';
-import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.js';
-import { readLogFile } from '../../kms/audit/read-log.js';
-import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
-import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
-import { lockIfPossible } from '../../kms/store/open-key-store.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { withProgress } from '../progress.js';
-import { withLogProgress } from './log-progress.js';
-import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
-import { VERIFIED_FILE } from './verified-part.js';
+import { statedEnd } from '../../kms/audit/chain.ts';
+import { logDirectory } from '../../kms/audit/epoch-logs.ts';
+import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.ts';
+import { readLogFile } from '../../kms/audit/read-log.ts';
+import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.ts';
+import { SUMMARY_FILE } from '../../kms/audit/summary-file.ts';
+import { lockIfPossible } from '../../kms/store/open-key-store.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { DurableFiles, isTemporary } from '../../lib/files/durable-files.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { withProgress } from '../progress.ts';
+import { withLogProgress } from './log-progress.ts';
+import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.ts';
+import { VERIFIED_FILE } from './verified-part.ts';
 
 /** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
 const OVERLAP = 128;

@@ -1,8 +1,8 @@
 import { Command } from 'commander';
-import { ROOT_CA_HELP, several } from '../option-values.js';
-import type { ExportOptions, TailOptions } from './releases.js';
-import type { VerifyAuditOptions } from './verify.js';
-import { terminalIo } from '../terminal-io.js';
+import { ROOT_CA_HELP, several } from '../option-values.ts';
+import type { ExportOptions, TailOptions } from './releases.ts';
+import type { VerifyAuditOptions } from './verify.ts';
+import { terminalIo } from '../terminal-io.ts';
 
 const DIRECTORY =
   'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory. Or a saved pod log; - for standard input. With --admin: a folder that keeps a copy';
@@ -57,7 +57,7 @@ function verifyCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', VERIFY_HELP)
     .action(async (directory: string | undefined, options: VerifyAuditOptions) => {
-      const { verifyAudit } = await import('./verify.js');
+      const { verifyAudit } = await import('./verify.ts');
       process.exitCode = await verifyAudit(directory, options, terminalIo());
     });
 }
@@ -69,7 +69,7 @@ function tailCommand(): Command {
     .option('--json', 'print whole records, a line of JSON each', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (directory: string | undefined, options: TailOptions) => {
-      const { tailAudit } = await import('./releases.js');
+      const { tailAudit } = await import('./releases.ts');
       process.exitCode = await tailAudit(directory, options, terminalIo());
     });
 }
@@ -85,7 +85,7 @@ function exportCommand(): Command {
     .option('--partial', 'the oldest files have been moved away', false)
     .addHelpText('after', `${EXIT_STATUS} It is 1 too if no record that was read has the application of --app-id.`)
     .action(async (directory: string | undefined, options: ExportOptions) => {
-      const { exportAudit } = await import('./releases.js');
+      const { exportAudit } = await import('./releases.ts');
       process.exitCode = await exportAudit(directory, options, terminalIo());
     });
 }

@@ -1,11 +1,11 @@
-import { logDirectory } from '../../kms/audit/epoch-logs.js';
-import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
-import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { copyLogs, inCopy } from './copy-logs.js';
-import { LogEvents } from './log-events.js';
-import { assertOneKms, fetchList, missingEnd, type RemoteLogs } from './remote-logs.js';
-import { beginsBy, summarizeVerified, type VerifiedPart, verifiedPart, verifyRest } from './verified-part.js';
+import { logDirectory } from '../../kms/audit/epoch-logs.ts';
+import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.ts';
+import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { copyLogs, inCopy } from './copy-logs.ts';
+import { LogEvents } from './log-events.ts';
+import { assertOneKms, fetchList, missingEnd, type RemoteLogs } from './remote-logs.ts';
+import { beginsBy, summarizeVerified, type VerifiedPart, verifiedPart, verifyRest } from './verified-part.ts';
 
 const EXPORTS = new Set<unknown>(['GetKmsKey', 'CreateBackup']);
 

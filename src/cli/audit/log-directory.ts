@@ -1,6 +1,6 @@
-import { CommandError } from '../../lib/errors/command-error.js';
-import { FileError } from '../../lib/files/read-file.js';
-import { logDirectories } from '../../kms/audit/epoch-logs.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { FileError } from '../../lib/files/read-file.ts';
+import { logDirectories } from '../../kms/audit/epoch-logs.ts';
 
 /**
  * Runs `read` on the folders of the audit logs in `directory`, oldest first.

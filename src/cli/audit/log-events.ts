@@ -1,6 +1,6 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { printable } from '../../lib/encoding/printable.js';
-import type { LogRecord } from '../../kms/audit/segment.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import type { LogRecord } from '../../kms/audit/segment.ts';
 
 /** Log files are untrusted, so a record's members can have any type. */
 const text = (member: unknown): string => (typeof member === 'string' ? member : JSON.stringify(member));

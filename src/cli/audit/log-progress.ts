@@ -1,5 +1,5 @@
-import { firstRecordOf } from '../../kms/audit/segment-files.js';
-import { withProgress } from '../progress.js';
+import { firstRecordOf } from '../../kms/audit/segment-files.ts';
+import { withProgress } from '../progress.ts';
 
 /** Told the file that is next, and the last file of its log. */
 export type OnFile = (name: string, lastName: string) => void;

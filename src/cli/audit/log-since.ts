@@ -1,14 +1,14 @@
 // Finds the file of a log at which `export --since` begins to read. The times that choose it are not verified here, but
 // `LogCheck` demands that the first record which it verifies is from before that time.
 import { join } from 'node:path';
-import type { StoredLog } from '../../kms/audit/log-pages.js';
-import { firstRecordIn, firstRecordOfBytes, HEADER_BYTES, readLogFile } from '../../kms/audit/read-log.js';
-import { latestTimeOf, type LogRecord } from '../../kms/audit/segment.js';
-import { segmentNames } from '../../kms/audit/segment-files.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import type { IsEnough } from './copy-logs.js';
-import { withLogProgress } from './log-progress.js';
-import { fetchPage } from './remote-logs.js';
+import type { StoredLog } from '../../kms/audit/log-pages.ts';
+import { firstRecordIn, firstRecordOfBytes, HEADER_BYTES, readLogFile } from '../../kms/audit/read-log.ts';
+import { latestTimeOf, type LogRecord } from '../../kms/audit/segment.ts';
+import { segmentNames } from '../../kms/audit/segment-files.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import type { IsEnough } from './copy-logs.ts';
+import { withLogProgress } from './log-progress.ts';
+import { fetchPage } from './remote-logs.ts';
 
 /** Gives the first record of a file, and the name of the next file or "". */
 type ReadHeader = (name: string) => Promise<{ readonly header: LogRecord; readonly nextFile: string }>;

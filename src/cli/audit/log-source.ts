@@ -2,16 +2,16 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { logDirectories } from '../../kms/audit/epoch-logs.js';
-import type { StoredLog } from '../../kms/audit/log-pages.js';
-import { releaseCountIn } from '../../kms/audit/read-log.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandOutput } from '../command-result.js';
-import { type AdminCall, createAdminCall } from '../shared/admin/admin-client.js';
-import { copyEnd, copyLogs, inCopy, type IsEnough } from './copy-logs.js';
-import { reachesBackTo } from './log-since.js';
-import { assertOneKms, fetchList, type RemoteLogs } from './remote-logs.js';
+import { logDirectories } from '../../kms/audit/epoch-logs.ts';
+import type { StoredLog } from '../../kms/audit/log-pages.ts';
+import { releaseCountIn } from '../../kms/audit/read-log.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandOutput } from '../command-result.ts';
+import { type AdminCall, createAdminCall } from '../shared/admin/admin-client.ts';
+import { copyEnd, copyLogs, inCopy, type IsEnough } from './copy-logs.ts';
+import { reachesBackTo } from './log-since.ts';
+import { assertOneKms, fetchList, type RemoteLogs } from './remote-logs.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 

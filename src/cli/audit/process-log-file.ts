@@ -1,8 +1,8 @@
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import { type ProcessAuditLog, readProcessLogs } from '../../kms/audit/process-logs.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import { type ProcessAuditLog, readProcessLogs } from '../../kms/audit/process-logs.ts';
 
 /** True for a file, a pipe or `-`, which hold the output of KMS processes. */
 export async function isProcessLog(path: string): Promise<boolean> {

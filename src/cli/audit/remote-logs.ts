@@ -1,11 +1,11 @@
-import { Admin, type ReadAuditLogResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import type { LogPage, PageRequest } from '../../kms/audit/log-pages.js';
-import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
-import type { LogReport } from '../../kms/audit/verify-log.js';
-import { ByteWriter } from '../../lib/encoding/byte-writer.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { withFields } from '../shared/admin/prpc-messages.js';
+import { Admin, type ReadAuditLogResponse } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import type { LogPage, PageRequest } from '../../kms/audit/log-pages.ts';
+import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.ts';
+import type { LogReport } from '../../kms/audit/verify-log.ts';
+import { ByteWriter } from '../../lib/encoding/byte-writer.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { withFields } from '../shared/admin/prpc-messages.ts';
 
 /** Milliseconds for one page. */
 const CALL_MS = 30_000;

@@ -1,18 +1,18 @@
-import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { recordRange } from '../../kms/audit/log-reader.js';
-import { type LogReport, verifyLog } from '../../kms/audit/verify-log.js';
-import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
-import { readNamed } from '../run-command.js';
-import { table } from '../table.js';
-import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
-import { onLog } from './log-directory.js';
-import { acknowledgementLine, LogEvents, restoreLines, rollbackLine } from './log-events.js';
-import { withLogProgress } from './log-progress.js';
-import { onSource, type SourceOptions } from './log-source.js';
-import { isProcessLog, processLogsIn } from './process-log-file.js';
-import { missingEnd } from './remote-logs.js';
+import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { recordRange } from '../../kms/audit/log-reader.ts';
+import { type LogReport, verifyLog } from '../../kms/audit/verify-log.ts';
+import { type CommandOutput, type ExitStatus, printResult } from '../command-result.ts';
+import { readNamed } from '../run-command.ts';
+import { table } from '../table.ts';
+import { type Checkpoint, checkpointsFrom } from './checkpoints.ts';
+import { onLog } from './log-directory.ts';
+import { acknowledgementLine, LogEvents, restoreLines, rollbackLine } from './log-events.ts';
+import { withLogProgress } from './log-progress.ts';
+import { onSource, type SourceOptions } from './log-source.ts';
+import { isProcessLog, processLogsIn } from './process-log-file.ts';
+import { missingEnd } from './remote-logs.ts';
 
 export interface VerifyAuditOptions extends SourceOptions {
   /** One for each log, oldest first; empty for any. */

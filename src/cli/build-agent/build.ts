@@ -1,11 +1,11 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { packageFolder } from '../../lib/files/build-version.js';
-import type { CommandResult } from '../command-result.js';
-import { drawProgress, withProgress } from '../progress.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { packageFolder } from '../../lib/files/build-version.ts';
+import type { CommandResult } from '../command-result.ts';
+import { drawProgress, withProgress } from '../progress.ts';
 
 interface Assembly {
   buildAgentImage(archive: string, onStep: (step: string) => void): Promise<string>;

@@ -1,5 +1,5 @@
 import { Command } from 'commander';
-import { printOnTerminal } from '../terminal-io.js';
+import { printOnTerminal } from '../terminal-io.ts';
 
 const MORE_HELP = `
 It writes the image as an OCI archive, and its bill of materials beside it with the ending
@@ -20,7 +20,7 @@ export function buildAgentCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
     .action(async ({ output, json }: { readonly output: string; readonly json: boolean }) => {
-      const { buildAgent } = await import('./build.js');
+      const { buildAgent } = await import('./build.ts');
       await printOnTerminal(json, () => buildAgent(output));
     });
 }

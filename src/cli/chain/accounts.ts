@@ -1,5 +1,5 @@
-import { contractFunction, type Hex, ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
-import type { Block } from '../../kms/policy/chain/block.js';
+import { contractFunction, type Hex, ZERO_ADDRESS } from '../../kms/policy/chain/abi.ts';
+import type { Block } from '../../kms/policy/chain/block.ts';
 
 const MIN_DELAY = contractFunction<[], bigint>('getMinDelay()', 'uint256')();
 const THRESHOLD = contractFunction<[], bigint>('getThreshold()', 'uint256')();

@@ -1,11 +1,11 @@
-import { CommandError } from '../../lib/errors/command-error.js';
-import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import { inParallel } from './in-parallel.js';
-import { entryChangeIn, EPOCH_RANGE, ONE_EPOCH } from './known-calls.js';
-import { type ComingRow, comingRows, lapseOf, mayHoldKeys, waitingAddition } from './next-epoch.js';
-import type { ChainOptions } from './options.js';
-import type { Finding, Plan, Step } from './plan.js';
-import { entriesOf, type Entry, isListed, isSameEntry, type Rows, rowsBetween } from './rows.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { contractFunction, type Hex } from '../../kms/policy/chain/abi.ts';
+import { inParallel } from './in-parallel.ts';
+import { entryChangeIn, EPOCH_RANGE, ONE_EPOCH } from './known-calls.ts';
+import { type ComingRow, comingRows, lapseOf, mayHoldKeys, waitingAddition } from './next-epoch.ts';
+import type { ChainOptions } from './options.ts';
+import type { Finding, Plan, Step } from './plan.ts';
+import { entriesOf, type Entry, isListed, isSameEntry, type Rows, rowsBetween } from './rows.ts';
 
 /** Earlier epochs in which a new entry is looked for. */
 const EARLIER_ROWS = 16n;

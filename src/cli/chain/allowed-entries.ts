@@ -1,9 +1,9 @@
 // Finds the entries that a contract allows now. Its lists cannot be enumerated, so its events name the candidates.
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { inParallel } from './in-parallel.js';
-import { entryChangeIn, isNameMarker } from './known-calls.js';
-import type { Plan } from './plan.js';
-import { asOption, type Entry, isListed, isSameEntry, optionOf, type Rows } from './rows.js';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { inParallel } from './in-parallel.ts';
+import { entryChangeIn, isNameMarker } from './known-calls.ts';
+import type { Plan } from './plan.ts';
+import { asOption, type Entry, isListed, isSameEntry, optionOf, type Rows } from './rows.ts';
 
 export interface AllowedEntry {
   /** The option of `dstack chain` that names such an entry. */

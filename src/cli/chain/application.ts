@@ -1,18 +1,18 @@
-import { CommandError } from '../../lib/errors/command-error.js';
-import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import type { View } from '../../kms/policy/chain/block.js';
-import { APP, KMS } from '../../kms/policy/chain/functions.js';
-import { anyMachineCall } from '../../kms/policy/chain/requests.js';
-import { KEEP_APP_EPOCH, stepsAfter, strandingRefusal } from '../shared/project/new-keys.js';
-import { addEntries } from './add-entries.js';
-import { ADVANCE_APP, ANY_DEVICE } from './known-calls.js';
-import { findOrCreateApp, WHERE_ID } from './new-application.js';
-import { strandedByAppEpoch } from './new-keys.js';
-import { warnOfLapses } from './next-epoch.js';
-import type { ChainOptions } from './options.js';
-import { ownRules, type Plan } from './plan.js';
-import { removeEntries } from './remove-entries.js';
-import { appRows, type Rows } from './rows.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { contractFunction, type Hex } from '../../kms/policy/chain/abi.ts';
+import type { View } from '../../kms/policy/chain/block.ts';
+import { APP, KMS } from '../../kms/policy/chain/functions.ts';
+import { anyMachineCall } from '../../kms/policy/chain/requests.ts';
+import { KEEP_APP_EPOCH, stepsAfter, strandingRefusal } from '../shared/project/new-keys.ts';
+import { addEntries } from './add-entries.ts';
+import { ADVANCE_APP, ANY_DEVICE } from './known-calls.ts';
+import { findOrCreateApp, WHERE_ID } from './new-application.ts';
+import { strandedByAppEpoch } from './new-keys.ts';
+import { warnOfLapses } from './next-epoch.ts';
+import type { ChainOptions } from './options.ts';
+import { ownRules, type Plan } from './plan.ts';
+import { removeEntries } from './remove-entries.ts';
+import { appRows, type Rows } from './rows.ts';
 
 /** Those of applications without and with epochs. */
 const INTERFACES = (['0x1e079198', '0xc396c1b0'] as const).map((id) =>

@@ -1,6 +1,6 @@
 // Says what call data would do, as a phrase that follows "would". Asks no chain.
-import { printableJson } from '../../lib/encoding/printable.js';
-import { type AbiValue, type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.js';
+import { printableJson } from '../../lib/encoding/printable.ts';
+import { type AbiValue, type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
 import {
   ACTIVATE_ROOT,
   ADVANCE_APP,
@@ -12,7 +12,7 @@ import {
   REGISTER_ROOT,
   UPGRADE,
   WITHDRAW_ROOT,
-} from './known-calls.js';
+} from './known-calls.ts';
 
 export type ContractKind = 'root' | 'app' | 'timelock';
 

@@ -1,6 +1,6 @@
 // An operation that a timelock has scheduled never expires, so each withdrawal cancels those that would undo it.
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { describeCall, describeWaiting } from './describe.js';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { describeCall, describeWaiting } from './describe.ts';
 import {
   ACTIVATE_ROOT,
   ALLOW_ANY_DEVICE,
@@ -8,11 +8,11 @@ import {
   type RawCall,
   REGISTER_ROOT,
   selectorOf,
-} from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
-import { entriesOf, type Rows } from './rows.js';
-import type { Timelock, WaitingOperation } from './timelock.js';
+} from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
+import { entriesOf, type Rows } from './rows.ts';
+import type { Timelock, WaitingOperation } from './timelock.ts';
 
 /**
  * Any call that names a revoked entry counts, unless it is known to leave the entry out of the closed epochs.

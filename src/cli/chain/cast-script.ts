@@ -1,6 +1,6 @@
-import type { AbiValue, Call } from '../../kms/policy/chain/abi.js';
-import { quoted } from '../shell-word.js';
-import { isBlocked, type Transaction } from './transactions.js';
+import type { AbiValue, Call } from '../../kms/policy/chain/abi.ts';
+import { quoted } from '../shell-word.ts';
+import { isBlocked, type Transaction } from './transactions.ts';
 
 /** Lines of a shell script that passes its arguments to `cast`, and stops at the first failure. */
 export function castScript(transactions: readonly Transaction[], chainId: number): readonly string[] {

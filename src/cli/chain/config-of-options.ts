@@ -1,6 +1,6 @@
-import { type ChainConfig, chainOf, chainTable, isOpenToOthers } from '../../kms/config/chain-config.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { ChainOptions } from './options.js';
+import { type ChainConfig, chainOf, chainTable, isOpenToOthers } from '../../kms/config/chain-config.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { ChainOptions } from './options.ts';
 
 export type ChainPlace = Pick<ChainOptions, 'rpcUrl' | 'contract' | 'chainId' | 'blockTag'>;
 

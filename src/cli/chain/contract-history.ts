@@ -1,10 +1,10 @@
 // Reads the events of DstackKms and DstackApp (notes/kms.md section 17.3, notes/epochs.md section 9.5). The
 // contracts cannot enumerate their lists or their applications.
-import { type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import type { Block } from '../../kms/policy/chain/block.js';
-import type { EventReader } from './event-reader.js';
-import { addressIn, type ChainEvent } from './events.js';
-import { type List, LISTS } from './known-calls.js';
+import { type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import type { Block } from '../../kms/policy/chain/block.ts';
+import type { EventReader } from './event-reader.ts';
+import { addressIn, type ChainEvent } from './events.ts';
+import { type List, LISTS } from './known-calls.ts';
 
 export const APP_DEPLOYED = keccak('AppDeployedViaFactory(address,address)');
 const APP_REGISTERED = keccak('AppRegistered(address)');

@@ -1,9 +1,9 @@
 // Follows the control of a contract through its timelocks, to the accounts that hold it.
-import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import type { Block } from '../../kms/policy/chain/block.js';
-import { accountOf, thresholdOf } from './accounts.js';
-import { inParallel } from './in-parallel.js';
-import type { Timelock, Timelocks } from './timelock.js';
+import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import type { Block } from '../../kms/policy/chain/block.ts';
+import { accountOf, thresholdOf } from './accounts.ts';
+import { inParallel } from './in-parallel.ts';
+import type { Timelock, Timelocks } from './timelock.ts';
 
 export const HAS_ROLE = contractFunction<[Hex, Hex], boolean>('hasRole(bytes32,address)', 'bool');
 const OWNER = contractFunction<[], Hex>('owner()', 'address')();

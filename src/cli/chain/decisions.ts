@@ -1,16 +1,16 @@
 // Asks the contracts what a KMS would ask them. Their lists say which transactions are missing, but only their own
 // decision covers every rule, also one that a later version adds.
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../attestation/tee-variant.js';
-import { type Call, contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { APP } from '../../kms/policy/chain/functions.js';
-import { epochCall, oldCall } from '../../kms/policy/chain/requests.js';
-import { decide } from '../../kms/policy/chain/verdict.js';
-import { inParallel } from './in-parallel.js';
-import { isNameMarker, type List } from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
-import { appRows, type Rows } from './rows.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../attestation/tee-variant.ts';
+import { type Call, contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import { APP } from '../../kms/policy/chain/functions.ts';
+import { epochCall, oldCall } from '../../kms/policy/chain/requests.ts';
+import { decide } from '../../kms/policy/chain/verdict.ts';
+import { inParallel } from './in-parallel.ts';
+import { isNameMarker, type List } from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
+import { appRows, type Rows } from './rows.ts';
 
 const VARIANTS = Object.keys(PLATFORM_NAMES) as TeeVariant[];
 const REQUIRES_TICKET = contractFunction<[], boolean>('requireLaunchTicket()', 'bool')();

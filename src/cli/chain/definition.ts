@@ -1,9 +1,9 @@
 import { Command, Option } from 'commander';
-import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
-import { addNewKeysOptions, addRootEvidenceOptions } from '../shared-options.js';
-import { printOnTerminal } from '../terminal-io.js';
-import type { AskFolder } from './explain.js';
-import type { ChainAction, ChainOptions } from './options.js';
+import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.ts';
+import { addNewKeysOptions, addRootEvidenceOptions } from '../shared-options.ts';
+import { printOnTerminal } from '../terminal-io.ts';
+import type { AskFolder } from './explain.ts';
+import type { ChainAction, ChainOptions } from './options.ts';
 
 const HELP = `
 Nothing is sent or signed. The output is a shell script; its arguments go to Foundry's cast:
@@ -76,7 +76,7 @@ function subcommand(action: ChainAction, description: string, askFolder?: AskFol
     .option('--any-device', 'the permission of the application to run on any device')
     .addHelpText('after', HELP)
     .action(async (options: ChainOptions) => {
-      const { runChainCommand } = await import('./command.js');
+      const { runChainCommand } = await import('./command.ts');
       await printOnTerminal(options.json === true, () => runChainCommand(action, options, process.env, askFolder));
     });
 }

@@ -1,12 +1,12 @@
 // Calls and operations in words, with what the chain says about their targets.
-import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import type { Block } from '../../kms/policy/chain/block.js';
-import { APP, KMS } from '../../kms/policy/chain/functions.js';
-import { accountOf, delayOf } from './accounts.js';
-import { callInWords, type CallWords, type ContractKind, unknownCall } from './call-words.js';
-import { inParallel } from './in-parallel.js';
-import type { RawCall } from './known-calls.js';
-import { type Proposal, stateOf, type WaitingOperation } from './timelock.js';
+import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import type { Block } from '../../kms/policy/chain/block.ts';
+import { APP, KMS } from '../../kms/policy/chain/functions.ts';
+import { accountOf, delayOf } from './accounts.ts';
+import { callInWords, type CallWords, type ContractKind, unknownCall } from './call-words.ts';
+import { inParallel } from './in-parallel.ts';
+import type { RawCall } from './known-calls.ts';
+import { type Proposal, stateOf, type WaitingOperation } from './timelock.ts';
 
 /** The contracts that the reader cares about. */
 export interface Scope {

@@ -1,11 +1,11 @@
 // Finds a contract's events by the word of a quorum, whose members may have different limits (spec/chain.md section 2.7).
-import { settledSoon } from '../../lib/async/settled-soon.js';
-import type { Chain } from '../../kms/policy/chain/chain.js';
-import { ChainOutage } from '../../kms/policy/chain/quorum.js';
-import { NoVote } from '../../kms/policy/chain/votes.js';
-import { askForEvents, type ChainEvent, type EventFilter } from './events.js';
-import { inParallel } from './in-parallel.js';
-import { Scan, type Search } from './scan.js';
+import { settledSoon } from '../../lib/async/settled-soon.ts';
+import type { Chain } from '../../kms/policy/chain/chain.ts';
+import { ChainOutage } from '../../kms/policy/chain/quorum.ts';
+import { NoVote } from '../../kms/policy/chain/votes.ts';
+import { askForEvents, type ChainEvent, type EventFilter } from './events.ts';
+import { inParallel } from './in-parallel.ts';
+import { Scan, type Search } from './scan.ts';
 
 /** Milliseconds for which the other providers may still show something, once a quorum has finished. */
 const GRACE_MS = 300;

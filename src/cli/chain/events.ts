@@ -1,8 +1,8 @@
 // One request for a contract's events.
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import type { Endpoint } from '../../kms/policy/chain/endpoint.js';
-import { NoVote, readBytes, readQuantity, resultOf } from '../../kms/policy/chain/votes.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import type { Endpoint } from '../../kms/policy/chain/endpoint.ts';
+import { NoVote, readBytes, readQuantity, resultOf } from '../../kms/policy/chain/votes.ts';
 
 export interface ChainEvent {
   readonly topics: readonly Hex[];

@@ -1,17 +1,17 @@
 // `dstack chain check --explain`: what a file for Safe's Transaction Builder would do.
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { readInput } from '../command-io.js';
-import { terminalIo } from '../terminal-io.js';
-import type { CallWords } from './call-words.js';
-import { type Change, describeCall, describeCalls, type Scope, targetOf, utc } from './describe.js';
-import { argumentsOf, type RawCall } from './known-calls.js';
-import type { Plan } from './plan.js';
-import { MAX_BATCH_BYTES, readBatch, type SafeFile } from './safe-batch.js';
-import { CANCEL, idOf, type OperationState, proposalIn, stateOf, type Timelocks } from './timelock.js';
-import type { Role } from './transactions.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import { readInput } from '../command-io.ts';
+import { terminalIo } from '../terminal-io.ts';
+import type { CallWords } from './call-words.ts';
+import { type Change, describeCall, describeCalls, type Scope, targetOf, utc } from './describe.ts';
+import { argumentsOf, type RawCall } from './known-calls.ts';
+import type { Plan } from './plan.ts';
+import { MAX_BATCH_BYTES, readBatch, type SafeFile } from './safe-batch.ts';
+import { CANCEL, idOf, type OperationState, proposalIn, stateOf, type Timelocks } from './timelock.ts';
+import type { Role } from './transactions.ts';
 
 /** One transaction of a file. `says` and `concern` are about the transaction itself, apart from its changes. */
 export interface Explanation extends CallWords {

@@ -1,6 +1,6 @@
 // The functions that change a policy (notes/kms.md section 17, notes/epochs.md section 9.5), read from call data.
 import * as AbiParameters from 'ox/AbiParameters';
-import { type AbiValue, contractFunction, type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import { type AbiValue, contractFunction, type Hex, keccak } from '../../kms/policy/chain/abi.ts';
 
 /** A call as the chain sees it. Addresses and data are in lower case. */
 export interface RawCall {

@@ -1,10 +1,10 @@
 // A Safe sends several calls as one delegated call of `multiSend`, and that is what its signers see and sign.
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { readBytes } from '../../kms/policy/chain/votes.js';
-import { argumentsOf, type RawCall } from './known-calls.js';
-import type { Plan } from './plan.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { readBytes } from '../../kms/policy/chain/votes.ts';
+import { argumentsOf, type RawCall } from './known-calls.ts';
+import type { Plan } from './plan.ts';
 
 /** Hashes of the deployed code of MultiSendCallOnly 1.3.0, 1.4.1 and 1.5.0, as Safe publishes them. */
 const CALL_ONLY = [

@@ -1,17 +1,17 @@
 // Creates an application once. The factory is open to anybody and takes no salt, so a later run has to recognise the
 // contract among those of strangers.
-import { contractFunction, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { APP, KMS } from '../../kms/policy/chain/functions.js';
-import { readBytes, readCall } from '../../kms/policy/chain/votes.js';
-import { accountOf } from './accounts.js';
-import { APP_DEPLOYED, type ContractHistory, type Deployment, readCreation } from './contract-history.js';
-import { HAS_ROLE, ownerInWords, ownershipOf, PROPOSER } from './control.js';
-import { addressIn } from './events.js';
-import { inParallel } from './in-parallel.js';
-import { LISTS, nameMarker, UPGRADE } from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
-import type { Entry, Rows } from './rows.js';
+import { contractFunction, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import { APP, KMS } from '../../kms/policy/chain/functions.ts';
+import { readBytes, readCall } from '../../kms/policy/chain/votes.ts';
+import { accountOf } from './accounts.ts';
+import { APP_DEPLOYED, type ContractHistory, type Deployment, readCreation } from './contract-history.ts';
+import { HAS_ROLE, ownerInWords, ownershipOf, PROPOSER } from './control.ts';
+import { addressIn } from './events.ts';
+import { inParallel } from './in-parallel.ts';
+import { LISTS, nameMarker, UPGRADE } from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
+import type { Entry, Rows } from './rows.ts';
 
 export const NO_IMPLEMENTATION =
   'none can be deployed until the owner calls setAppImplementation; `dstack chain register --app-implementation <address of a DstackApp implementation>` prints that call';

@@ -1,17 +1,17 @@
 // Finds the versions in the contracts whose machines would no longer boot after a new root or app epoch.
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { APP } from '../../kms/policy/chain/functions.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { NewKeysOptions } from '../shared-options.js';
-import { bootsOnOldDisk, composeFilesOf, strandedVersions, strandingRefusal } from '../shared/project/new-keys.js';
-import { listAllowed } from './allowed-entries.js';
-import { inParallel } from './in-parallel.js';
-import { entryChangeIn, LISTS, reaches } from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
-import { publishedRoots } from './roots.js';
-import { appRows, isListed, type Rows } from './rows.js';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { APP } from '../../kms/policy/chain/functions.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { NewKeysOptions } from '../shared-options.ts';
+import { bootsOnOldDisk, composeFilesOf, strandedVersions, strandingRefusal } from '../shared/project/new-keys.ts';
+import { listAllowed } from './allowed-entries.ts';
+import { inParallel } from './in-parallel.ts';
+import { entryChangeIn, LISTS, reaches } from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
+import { publishedRoots } from './roots.ts';
+import { appRows, isListed, type Rows } from './rows.ts';
 
 export const KEEP_ROOT = 'A contract cannot keep an application on its root. Put the activation off';
 

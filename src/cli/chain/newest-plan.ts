@@ -1,8 +1,8 @@
-import type { ChainConfig } from '../../kms/config/chain-config.js';
-import { Chain } from '../../kms/policy/chain/chain.js';
-import { atNewestBlock } from './newest-view.js';
-import { Plan, usingChain } from './plan.js';
-import { withEventReader } from './progress.js';
+import type { ChainConfig } from '../../kms/config/chain-config.ts';
+import { Chain } from '../../kms/policy/chain/chain.ts';
+import { atNewestBlock } from './newest-view.ts';
+import { Plan, usingChain } from './plan.ts';
+import { withEventReader } from './progress.ts';
 
 /** Milliseconds for which one request waits out a rate limit. A command has more time than a caller of the KMS. */
 export const RATE_LIMIT_MS = 60_000;

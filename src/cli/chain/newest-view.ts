@@ -1,11 +1,11 @@
 // A command reads many values and events that must fit together, so it needs one block (spec/chain.md section 2.6).
-import { settledSoon } from '../../lib/async/settled-soon.js';
-import { Block, type View } from '../../kms/policy/chain/block.js';
-import type { Chain } from '../../kms/policy/chain/chain.js';
-import type { Endpoint } from '../../kms/policy/chain/endpoint.js';
-import { ChainOutage, Quorum } from '../../kms/policy/chain/quorum.js';
-import { headerAt } from '../../kms/policy/chain/voter.js';
-import type { Header } from '../../kms/policy/chain/votes.js';
+import { settledSoon } from '../../lib/async/settled-soon.ts';
+import { Block, type View } from '../../kms/policy/chain/block.ts';
+import type { Chain } from '../../kms/policy/chain/chain.ts';
+import type { Endpoint } from '../../kms/policy/chain/endpoint.ts';
+import { ChainOutage, Quorum } from '../../kms/policy/chain/quorum.ts';
+import { headerAt } from '../../kms/policy/chain/voter.ts';
+import type { Header } from '../../kms/policy/chain/votes.ts';
 
 interface Report {
   readonly endpoint: Endpoint;

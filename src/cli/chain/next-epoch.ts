@@ -1,6 +1,6 @@
 // The epochs that are about to become current. Their lists begin empty.
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { inParallel } from './in-parallel.js';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { inParallel } from './in-parallel.ts';
 import {
   ADVANCE_APP,
   argumentsOf,
@@ -10,10 +10,10 @@ import {
   reaches,
   REGISTER_ROOT,
   WITHDRAW_ROOT,
-} from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
-import { asOption, entriesOf, type Entry, isListed, isSameEntry, type Rows } from './rows.js';
+} from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
+import { asOption, entriesOf, type Entry, isListed, isSameEntry, type Rows } from './rows.ts';
 
 export interface ComingRow {
   readonly row: bigint;

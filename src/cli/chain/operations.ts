@@ -1,7 +1,7 @@
 // Finds the operations that a timelock needs for some steps: those that wait already, or else new ones.
-import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { unfinished } from './describe.js';
+import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { unfinished } from './describe.ts';
 import {
   ANY_DEVICE,
   argumentsOf,
@@ -10,10 +10,10 @@ import {
   type RawCall,
   reaches,
   REGISTER_ROOT,
-} from './known-calls.js';
-import type { Plan, Step } from './plan.js';
-import { isSameEntry } from './rows.js';
-import { idOf, type Operation, type Proposal, stateOf, type Timelock, type WaitingOperation } from './timelock.js';
+} from './known-calls.ts';
+import type { Plan, Step } from './plan.ts';
+import { isSameEntry } from './rows.ts';
+import { idOf, type Operation, type Proposal, stateOf, type Timelock, type WaitingOperation } from './timelock.ts';
 
 const MAX_SALT = 256;
 

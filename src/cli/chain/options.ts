@@ -1,6 +1,6 @@
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import type { NewKeysOptions } from '../shared-options.js';
-import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import type { NewKeysOptions } from '../shared-options.ts';
+import type { RootEvidenceOptions } from '../shared/evidence/root-options.ts';
 
 export type ChainAction = 'check' | 'register' | 'revoke';
 

@@ -1,6 +1,6 @@
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { isDoubtful, ownerInWords, ownershipOf } from './control.js';
-import type { Plan } from './plan.js';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { isDoubtful, ownerInWords, ownershipOf } from './control.ts';
+import type { Plan } from './plan.ts';
 
 export async function checkOwner(plan: Plan, subject: string, contract: Hex): Promise<void> {
   const { owner, pendingOwner } = await ownershipOf(plan.view.head, plan.timelocks, contract);

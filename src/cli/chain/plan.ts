@@ -1,15 +1,15 @@
-import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import type { View } from '../../kms/policy/chain/block.js';
-import type { Chain } from '../../kms/policy/chain/chain.js';
-import type { Quorum } from '../../kms/policy/chain/quorum.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { type ContractHistory, readHistory } from './contract-history.js';
-import type { Scope } from './describe.js';
-import type { EventReader } from './event-reader.js';
-import type { EntryChange, RawCall } from './known-calls.js';
-import { type Operation, type Timelock, Timelocks, type WaitingOperation } from './timelock.js';
+import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.ts';
+import type { View } from '../../kms/policy/chain/block.ts';
+import type { Chain } from '../../kms/policy/chain/chain.ts';
+import type { Quorum } from '../../kms/policy/chain/quorum.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { type ContractHistory, readHistory } from './contract-history.ts';
+import type { Scope } from './describe.ts';
+import type { EventReader } from './event-reader.ts';
+import type { EntryChange, RawCall } from './known-calls.ts';
+import { type Operation, type Timelock, Timelocks, type WaitingOperation } from './timelock.ts';
 
 export interface Finding {
   /** `missing` and `listed` come with a transaction; `pending` waits for confirmation. */

@@ -1,8 +1,8 @@
-import { allowedPlatforms } from '../../attestation/platform-rules.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { platformRulesIn } from '../shared/project/platforms.js';
-import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.js';
-import type { ChainOptions } from './options.js';
+import { allowedPlatforms } from '../../attestation/platform-rules.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { platformRulesIn } from '../shared/project/platforms.ts';
+import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.ts';
+import type { ChainOptions } from './options.ts';
 
 /** The commands take no file, so they know an application's rules only in its own folder. */
 export function* unwrittenPlatformRules(folder: string, { appId, composeHash = [] }: ChainOptions): Iterable<string> {

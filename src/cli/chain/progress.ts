@@ -1,6 +1,6 @@
-import type { Chain } from '../../kms/policy/chain/chain.js';
-import { withProgress } from '../progress.js';
-import { EventReader } from './event-reader.js';
+import type { Chain } from '../../kms/policy/chain/chain.ts';
+import { withProgress } from '../progress.ts';
+import { EventReader } from './event-reader.ts';
 
 /** Runs `work` with a reader of events, and shows how far it has come. */
 export function withEventReader<T>(chain: Chain, work: (events: EventReader) => Promise<T>): Promise<T> {

@@ -1,11 +1,11 @@
-import { CommandError } from '../../lib/errors/command-error.js';
-import { contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { listAllowed } from './allowed-entries.js';
-import { inParallel } from './in-parallel.js';
-import { ALLOW_ANY_DEVICE, entryChangeIn, EPOCH_RANGE } from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import { ownRules, type Plan } from './plan.js';
-import { entriesOf, type Entry, isListed, isSameEntry, type Rows, rowsBetween } from './rows.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import { listAllowed } from './allowed-entries.ts';
+import { inParallel } from './in-parallel.ts';
+import { ALLOW_ANY_DEVICE, entryChangeIn, EPOCH_RANGE } from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import { ownRules, type Plan } from './plan.ts';
+import { entriesOf, type Entry, isListed, isSameEntry, type Rows, rowsBetween } from './rows.ts';
 
 const MAX_ROWS = 1024n;
 

@@ -1,17 +1,17 @@
-import { keccak256 } from '../../lib/crypto/keccak.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/rotation/key-history.js';
-import type { Hex } from '../../kms/policy/chain/abi.js';
-import { KMS } from '../../kms/policy/chain/functions.js';
-import { generationAt } from '../../kms/policy/chain/kms-contract.js';
-import { demandListedMaker } from '../shared/evidence/listed-maker.js';
-import { SEE_DISKS } from '../shared/project/new-keys.js';
-import { inParallel } from './in-parallel.js';
-import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
-import { listedIn, type Rows, rowsBetween } from './rows.js';
+import { keccak256 } from '../../lib/crypto/keccak.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/rotation/key-history.ts';
+import type { Hex } from '../../kms/policy/chain/abi.ts';
+import { KMS } from '../../kms/policy/chain/functions.ts';
+import { generationAt } from '../../kms/policy/chain/kms-contract.ts';
+import { demandListedMaker } from '../shared/evidence/listed-maker.ts';
+import { SEE_DISKS } from '../shared/project/new-keys.ts';
+import { inParallel } from './in-parallel.ts';
+import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
+import { listedIn, type Rows, rowsBetween } from './rows.ts';
 
 /** Public keys: SubjectPublicKeyInfo of the CA, and the compressed secp256k1 point. */
 interface Roots {

@@ -1,10 +1,10 @@
-import { type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import type { View } from '../../kms/policy/chain/block.js';
-import { APP } from '../../kms/policy/chain/functions.js';
-import { currentRoot, verifyContract } from '../../kms/policy/chain/kms-contract.js';
-import { type List, LISTS } from './known-calls.js';
-import type { ChainOptions } from './options.js';
-import type { Plan } from './plan.js';
+import { type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.ts';
+import type { View } from '../../kms/policy/chain/block.ts';
+import { APP } from '../../kms/policy/chain/functions.ts';
+import { currentRoot, verifyContract } from '../../kms/policy/chain/kms-contract.ts';
+import { type List, LISTS } from './known-calls.ts';
+import type { ChainOptions } from './options.ts';
+import type { Plan } from './plan.ts';
 
 /** A contract with lists: DstackKms has a row for each root epoch, DstackApp for each app epoch. */
 export interface Rows {

@@ -1,10 +1,10 @@
 // The file format of Safe's Transaction Builder.
-import { readJson } from '../../lib/encoding/json.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { type Hex, keccak } from '../../kms/policy/chain/abi.js';
-import type { RawCall } from './known-calls.js';
-import { callsOfMultiSend } from './multi-send.js';
+import { readJson } from '../../lib/encoding/json.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { type Hex, keccak } from '../../kms/policy/chain/abi.ts';
+import type { RawCall } from './known-calls.ts';
+import { callsOfMultiSend } from './multi-send.ts';
 
 const MAX_TRANSACTIONS = 500;
 export const MAX_BATCH_BYTES = 1024 * 1024;

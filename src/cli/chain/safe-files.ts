@@ -1,12 +1,12 @@
 // Which files `--safe` writes, under which names, and what becomes of those of an earlier run.
 import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
 
-import { utc } from './describe.js';
-import { batchText, MAX_BATCH_BYTES, type Origin, originOfBatch, readBatch } from './safe-batch.js';
-import { isBlocked, type Role, type Transaction } from './transactions.js';
+import { utc } from './describe.ts';
+import { batchText, MAX_BATCH_BYTES, type Origin, originOfBatch, readBatch } from './safe-batch.ts';
+import { isBlocked, type Role, type Transaction } from './transactions.ts';
 
 export interface RoleFile {
   readonly file: string;

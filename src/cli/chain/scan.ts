@@ -1,8 +1,8 @@
 // One provider's search for a contract's events, in pages as wide as that provider allows (spec/chain.md section 2.7).
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Endpoint } from '../../kms/policy/chain/endpoint.js';
-import { NoVote, readBytes } from '../../kms/policy/chain/votes.js';
-import { askForEvents, type ChainEvent, type EventFilter, quantity } from './events.js';
+import type { Endpoint } from '../../kms/policy/chain/endpoint.ts';
+import { NoVote, readBytes } from '../../kms/policy/chain/votes.ts';
+import { askForEvents, type ChainEvent, type EventFilter, quantity } from './events.ts';
 
 /** Blocks in one request. Providers word their limits differently, so the sizes are tried in turn. */
 const PAGE_SIZES = [Infinity, 100_000, 10_000, 2_000, 1_000, 500, 100, 10, 5, 1];

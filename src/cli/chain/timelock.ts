@@ -1,13 +1,13 @@
 // The one reader of OpenZeppelin's TimelockController. It can list its operations only through its events.
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { type AbiValue, type Call, contractFunction, type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import type { Block } from '../../kms/policy/chain/block.js';
-import { accountOf, delayOf } from './accounts.js';
-import type { EventReader } from './event-reader.js';
-import { addressIn, type ChainEvent } from './events.js';
-import { inParallel } from './in-parallel.js';
-import { argumentsOf, decodeExactly, type RawCall } from './known-calls.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { type AbiValue, type Call, contractFunction, type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.ts';
+import type { Block } from '../../kms/policy/chain/block.ts';
+import { accountOf, delayOf } from './accounts.ts';
+import type { EventReader } from './event-reader.ts';
+import { addressIn, type ChainEvent } from './events.ts';
+import { inParallel } from './in-parallel.ts';
+import { argumentsOf, decodeExactly, type RawCall } from './known-calls.ts';
 
 const SINGLE = 'address,uint256,bytes,bytes32,bytes32';
 const BATCH = 'address[],uint256[],bytes[],bytes32,bytes32';

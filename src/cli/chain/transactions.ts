@@ -1,9 +1,9 @@
-import { type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import { accountOf } from './accounts.js';
-import { describeCalls } from './describe.js';
-import { operationsFor, type PlannedOperation } from './operations.js';
-import type { Plan, Step } from './plan.js';
-import { CANCEL, executionOf, idOf, schedulingOf, type Timelock } from './timelock.js';
+import { type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.ts';
+import { accountOf } from './accounts.ts';
+import { describeCalls } from './describe.ts';
+import { operationsFor, type PlannedOperation } from './operations.ts';
+import type { Plan, Step } from './plan.ts';
+import { CANCEL, executionOf, idOf, schedulingOf, type Timelock } from './timelock.ts';
 
 export type Role = 'cancel' | 'schedule' | 'execute' | 'send';
 

@@ -1,10 +1,10 @@
-import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { type CommandIo, readInput } from '../command-io.js';
-import { withProgress } from '../progress.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { assignRoots, type ExplicitRoot, readRoot } from '../../attestation/roots/given-roots.js';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { DstackError, messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { type CommandIo, readInput } from '../command-io.ts';
+import { withProgress } from '../progress.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { assignRoots, type ExplicitRoot, readRoot } from '../../attestation/roots/given-roots.ts';
 
 /** 0 done, 1 refused, expired or unavailable, 2 input unreadable or command misused. */
 export type CollateralExitCode = 0 | 1 | 2;

@@ -3,28 +3,28 @@ import {
   collateralRequestFromKey,
   type CollateralRequest,
   type QuoteCollateral,
-} from '../../attestation/collateral.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
-import { PCK_DIRECTORY, PckDirectory } from '../../verifier/collateral/pck-directory.js';
-import { type HostChain, recordedChains } from '../../attestation/dcap/pck-answers.js';
-import { recordedKindOf } from '../../attestation/recorded-kind.js';
-import { isRecordingText, parseRecording, type RecordedAnswer } from '../../attestation/recording.js';
-import { recordedSources } from '../../attestation/sources.js';
+} from '../../attestation/collateral.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.ts';
+import { PCK_DIRECTORY, PckDirectory } from '../../verifier/collateral/pck-directory.ts';
+import { type HostChain, recordedChains } from '../../attestation/dcap/pck-answers.ts';
+import { recordedKindOf } from '../../attestation/recorded-kind.ts';
+import { isRecordingText, parseRecording, type RecordedAnswer } from '../../attestation/recording.ts';
+import { recordedSources } from '../../attestation/sources.ts';
 import {
   createCertificateStore,
   IMPORTED_FILE,
   PUBLISHED_FILE,
   type StoredResponse,
-} from '../../verifier/collateral/certificate-store.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
-import { readRevocationFiles } from '../../verifier/collateral/revocation-files.js';
-import { Revocations } from '../../verifier/collateral/revocations.js';
-import { type CommandIo, readInputText } from '../command-io.js';
-import { orNothing } from './command.js';
-import { publishedIn } from './published.js';
-import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
+} from '../../verifier/collateral/certificate-store.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store.ts';
+import { readRevocationFiles } from '../../verifier/collateral/revocation-files.ts';
+import { Revocations } from '../../verifier/collateral/revocations.ts';
+import { type CommandIo, readInputText } from '../command-io.ts';
+import { orNothing } from './command.ts';
+import { publishedIn } from './published.ts';
+import { recordedSets } from '../../attestation/dcap/recorded-sets.ts';
 
 /** Contents of a file or directory, unverified. */
 export interface Contents {

@@ -5,10 +5,10 @@ import {
   certificateHostsOf,
   type OnlineOptions,
   placesOf,
-} from '../shared-options.js';
-import { several } from '../option-values.js';
-import { terminalIo } from '../terminal-io.js';
-import type { FetchOptions } from './fetch.js';
+} from '../shared-options.ts';
+import { several } from '../option-values.ts';
+import { terminalIo } from '../terminal-io.ts';
+import type { FetchOptions } from './fetch.ts';
 
 export function collateralCommand(): Command {
   return new Command('collateral')
@@ -44,7 +44,7 @@ function fetchCommand(): Command {
       const unnamed = { fmspc: null, ca: null, evidence: null, snpProduct: null, chipId: null, tcb: null };
       const nowhere = { out: null, cacheDir: null, recording: null };
       const given = { ...unnamed, ...nowhere, ...options, places: placesOf(options), roots: options.root };
-      const { runCollateralFetch } = await import('./fetch.js');
+      const { runCollateralFetch } = await import('./fetch.ts');
       process.exitCode = await runCollateralFetch(given, terminalIo());
     });
 }
@@ -54,7 +54,7 @@ function showCommand(): Command {
     .argument('[file]', 'QuoteCollateralV3 JSON, or recorded HTTP answers')
     .option('--cache-dir <dir>', 'cache directory instead of a file')
     .action(async (file: string | undefined, { cacheDir, root: roots }: { cacheDir?: string; root: string[] }) => {
-      const { runCollateralShow } = await import('./show.js');
+      const { runCollateralShow } = await import('./show.ts');
       process.exitCode = await runCollateralShow(
         { file: file ?? null, cacheDir: cacheDir ?? null, roots },
         terminalIo(),
@@ -68,7 +68,7 @@ function importCommand(): Command {
     .requiredOption('--cache-dir <dir>', 'cache directory of a KMS or agent')
     .action(async (file: string, { cacheDir, root: roots, certificateHost }: ImportCommandOptions) => {
       const certificateHosts = certificateHostsOf(certificateHost);
-      const { runCollateralImport } = await import('./import.js');
+      const { runCollateralImport } = await import('./import.ts');
       process.exitCode = await runCollateralImport({ file, cacheDir, roots, certificateHosts }, terminalIo());
     });
 }

@@ -1,14 +1,14 @@
 import { X509Certificate } from 'node:crypto';
-import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.js';
-import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { parseQeIdentity } from '../../attestation/dcap/qe-identity.js';
-import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
-import { certificateIn } from '../../verifier/collateral/certificate-validity.js';
-import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
-import { certificatePem, parsePemChain } from '../../lib/x509/pem.js';
-import { printable } from '../../lib/encoding/printable.js';
+import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.ts';
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.ts';
+import { parseQeIdentity } from '../../attestation/dcap/qe-identity.ts';
+import { parseTcbInfo } from '../../attestation/dcap/tcb-info.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { StoredResponse } from '../../verifier/collateral/certificate-store.ts';
+import { certificateIn } from '../../verifier/collateral/certificate-validity.ts';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.ts';
+import { certificatePem, parsePemChain } from '../../lib/x509/pem.ts';
+import { printable } from '../../lib/encoding/printable.ts';
 
 const DAY = 86_400;
 const MAX_CHAIN = 8;

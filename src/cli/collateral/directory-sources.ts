@@ -1,16 +1,16 @@
-import { collateralKey } from '../../attestation/collateral.js';
-import { chainOfHost } from '../../attestation/dcap/pck-answers.js';
-import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
-import { recordedCertificates } from '../../attestation/recorded-certificates.js';
-import { recordingJson } from '../../attestation/recording.js';
-import type { Sources } from '../../attestation/sources.js';
-import { orNull } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
-import { validityOf } from '../../verifier/collateral/certificate-validity.js';
-import type { Revocations } from '../../verifier/collateral/revocations.js';
-import { contentsOfDirectory } from '../collateral/contents.js';
-import type { CommandIo } from '../command-io.js';
+import { collateralKey } from '../../attestation/collateral.ts';
+import { chainOfHost } from '../../attestation/dcap/pck-answers.ts';
+import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.ts';
+import { recordedCertificates } from '../../attestation/recorded-certificates.ts';
+import { recordingJson } from '../../attestation/recording.ts';
+import type { Sources } from '../../attestation/sources.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import type { StoredResponse } from '../../verifier/collateral/certificate-store.ts';
+import { validityOf } from '../../verifier/collateral/certificate-validity.ts';
+import type { Revocations } from '../../verifier/collateral/revocations.ts';
+import { contentsOfDirectory } from '../collateral/contents.ts';
+import type { CommandIo } from '../command-io.ts';
 
 export type DirectorySources = Sources & { readonly revocations: Revocations };
 

@@ -1,5 +1,5 @@
-import { unwrap } from '../../attestation/forms/unwrap.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { unwrap } from '../../attestation/forms/unwrap.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 
 /** Refuses a file that can hold no evidence by its name, which the verifier does not know. @throws VerifyInputError */
 export function checkEvidenceFile(bytes: Uint8Array, path: string): void {

@@ -1,32 +1,32 @@
 import { statSync } from 'node:fs';
-import type { CollateralRequest } from '../../attestation/collateral.js';
-import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
-import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
-import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from '../../attestation/dcap/missing-chain.js';
-import { collateralRequestOf } from '../../attestation/dcap/pck-chain.js';
-import { tdxRoots } from '../../attestation/roots/given-roots.js';
-import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
-import { gpusInAnswer, unboundGpusIn } from '../../attestation/library/gpus.js';
-import { parseRecording, recordingJson } from '../../attestation/recording.js';
-import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { createPccs } from '../../verifier/collateral/pccs.js';
-import { Revocations } from '../../verifier/collateral/revocations.js';
-import { type CommandIo, readInput, readInputText } from '../command-io.js';
-import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.js';
-import { regularFile, replaceUserFile } from '../replace-file.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CollateralExitCode, explicitRoots, reported } from './command.js';
-import { contentsOfText } from './contents.js';
-import { describeCollateral } from './describe.js';
-import { checkEvidenceFile } from './evidence-file.js';
-import { recordGpuAnswers } from './gpus.js';
-import { importContents, importRevocations } from './import.js';
-import { refuseOlderSet } from './keep-newer.js';
+import type { CollateralRequest } from '../../attestation/collateral.ts';
+import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.ts';
+import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.ts';
+import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from '../../attestation/dcap/missing-chain.ts';
+import { collateralRequestOf } from '../../attestation/dcap/pck-chain.ts';
+import { tdxRoots } from '../../attestation/roots/given-roots.ts';
+import { pccsBase } from '../../attestation/dcap/pccs-answers.ts';
+import { gpusInAnswer, unboundGpusIn } from '../../attestation/library/gpus.ts';
+import { parseRecording, recordingJson } from '../../attestation/recording.ts';
+import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { createPccs } from '../../verifier/collateral/pccs.ts';
+import { Revocations } from '../../verifier/collateral/revocations.ts';
+import { type CommandIo, readInput, readInputText } from '../command-io.ts';
+import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.ts';
+import { regularFile, replaceUserFile } from '../replace-file.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { type CollateralExitCode, explicitRoots, reported } from './command.ts';
+import { contentsOfText } from './contents.ts';
+import { describeCollateral } from './describe.ts';
+import { checkEvidenceFile } from './evidence-file.ts';
+import { recordGpuAnswers } from './gpus.ts';
+import { importContents, importRevocations } from './import.ts';
+import { refuseOlderSet } from './keep-newer.ts';
 import {
   addToRecording,
   type Answer,
@@ -35,8 +35,8 @@ import {
   type RecordContext,
   refuseOlderAnswers,
   withRevocations,
-} from './record.js';
-import { quoteIn, wantedByName, wantedChip, type WantedChip } from './request.js';
+} from './record.ts';
+import { quoteIn, wantedByName, wantedChip, type WantedChip } from './request.ts';
 
 export interface FetchOptions {
   readonly fmspc: string | null;

@@ -1,23 +1,23 @@
-import { parseGpuBundle } from '../../attestation/gpu/evidence.js';
-import { KeptGpuAnswers } from '../../attestation/gpu/kept-answers.js';
-import { readPublished } from '../../attestation/gpu/published.js';
-import { recordedGpuAnswer, recordedGpuAnswers, recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
-import { parseReport } from '../../attestation/gpu/report.js';
-import type { AnswerValidity, GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
-import { judgeGpus } from '../../attestation/gpu/verify.js';
-import type { RecordedAnswer } from '../../attestation/recording.js';
-import { type ExplicitRoot, explicitRootsOf } from '../../attestation/roots/given-roots.js';
-import { nvidiaRoots } from '../../attestation/roots/nvidia-roots.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import type { CommandIo } from '../command-io.js';
-import { onlineGpuAnswers } from '../online-sources.js';
-import type { Answer, RecordContext } from './record.js';
+import { parseGpuBundle } from '../../attestation/gpu/evidence.ts';
+import { KeptGpuAnswers } from '../../attestation/gpu/kept-answers.ts';
+import { readPublished } from '../../attestation/gpu/published.ts';
+import { recordedGpuAnswer, recordedGpuAnswers, recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.ts';
+import { parseReport } from '../../attestation/gpu/report.ts';
+import type { AnswerValidity, GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.ts';
+import { judgeGpus } from '../../attestation/gpu/verify.ts';
+import type { RecordedAnswer } from '../../attestation/recording.ts';
+import { type ExplicitRoot, explicitRootsOf } from '../../attestation/roots/given-roots.ts';
+import { nvidiaRoots } from '../../attestation/roots/nvidia-roots.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import type { CommandIo } from '../command-io.ts';
+import { onlineGpuAnswers } from '../online-sources.ts';
+import type { Answer, RecordContext } from './record.ts';
 
 /** A verifier may tolerate any of this, and then needs all answers. */
 const ANY_FIRMWARE = {

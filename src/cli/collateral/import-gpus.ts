@@ -1,12 +1,12 @@
-import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
-import type { RecordedAnswer } from '../../attestation/recording.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { GPUS_FILE, loadGpuResponses, saveGpuResponses } from '../../verifier/collateral/gpu-store.js';
-import type { CommandIo } from '../command-io.js';
-import { orNothing } from './command.js';
-import { gpuAnswerName, gpuRootsAmong, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
-import type { Destination } from './import-published.js';
+import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.ts';
+import type { RecordedAnswer } from '../../attestation/recording.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { GPUS_FILE, loadGpuResponses, saveGpuResponses } from '../../verifier/collateral/gpu-store.ts';
+import type { CommandIo } from '../command-io.ts';
+import { orNothing } from './command.ts';
+import { gpuAnswerName, gpuRootsAmong, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.ts';
+import type { Destination } from './import-published.ts';
 
 /** One for each GPU, and a few for each version of firmware. */
 const MAX_ANSWERS = 512;

@@ -1,9 +1,9 @@
-import { isOfKeyService } from '../../attestation/certificate-fetcher.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { orNull } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { isListed } from '../../attestation/host-list.js';
-import { addressOf } from '../../http/client/failures.js';
+import { isOfKeyService } from '../../attestation/certificate-fetcher.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { isListed } from '../../attestation/host-list.ts';
+import { addressOf } from '../../http/client/failures.ts';
 import {
   createCertificateStore,
   IMPORTED_FILE,
@@ -11,14 +11,14 @@ import {
   PUBLISHED_FILE,
   cacheKeyOf,
   type StoredResponse,
-} from '../../verifier/collateral/certificate-store.js';
-import { validityOf } from '../../verifier/collateral/certificate-validity.js';
-import { printable } from '../../lib/encoding/printable.js';
-import type { ExplicitRoot } from '../../attestation/roots/given-roots.js';
-import type { CommandIo } from '../command-io.js';
-import { orNothing } from './command.js';
-import { refuseOlderLists } from './keep-newer.js';
-import { judgePublished, publishedAnchors, type PublishedVerdict } from './published.js';
+} from '../../verifier/collateral/certificate-store.ts';
+import { validityOf } from '../../verifier/collateral/certificate-validity.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import type { ExplicitRoot } from '../../attestation/roots/given-roots.ts';
+import type { CommandIo } from '../command-io.ts';
+import { orNothing } from './command.ts';
+import { refuseOlderLists } from './keep-newer.ts';
+import { judgePublished, publishedAnchors, type PublishedVerdict } from './published.ts';
 
 /** Most certificates and lists imported into one directory: as many as a service keeps in memory. */
 const MAX_ANSWERS = 256;

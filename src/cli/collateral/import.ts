@@ -1,19 +1,19 @@
-import { collateralKey } from '../../attestation/collateral.js';
-import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
-import { PckDirectory } from '../../verifier/collateral/pck-directory.js';
-import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
-import { writeRevocationFile } from '../../verifier/collateral/revocation-files.js';
-import { Revocations } from '../../verifier/collateral/revocations.js';
-import { tdxRoots } from '../../attestation/roots/given-roots.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { isDirectory } from '../../lib/files/read-file.js';
-import type { CommandIo } from '../command-io.js';
-import { acceptUnderAny } from '../online-sources.js';
-import { type CollateralExitCode, explicitRoots, reported } from './command.js';
-import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.js';
-import { importableGpuAnswers } from './import-gpus.js';
-import { type Destination, importablePublished } from './import-published.js';
-import { refuseOlderSet } from './keep-newer.js';
+import { collateralKey } from '../../attestation/collateral.ts';
+import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.ts';
+import { PckDirectory } from '../../verifier/collateral/pck-directory.ts';
+import { pckAcceptance } from '../../verifier/collateral/pck-source.ts';
+import { writeRevocationFile } from '../../verifier/collateral/revocation-files.ts';
+import { Revocations } from '../../verifier/collateral/revocations.ts';
+import { tdxRoots } from '../../attestation/roots/given-roots.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { isDirectory } from '../../lib/files/read-file.ts';
+import type { CommandIo } from '../command-io.ts';
+import { acceptUnderAny } from '../online-sources.ts';
+import { type CollateralExitCode, explicitRoots, reported } from './command.ts';
+import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.ts';
+import { importableGpuAnswers } from './import-gpus.ts';
+import { type Destination, importablePublished } from './import-published.ts';
+import { refuseOlderSet } from './keep-newer.ts';
 
 export interface ImportOptions extends Omit<Destination, 'explicit'> {
   readonly file: string;

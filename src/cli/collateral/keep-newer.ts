@@ -1,15 +1,15 @@
 // Older collateral could undo a revocation, so no command puts it in the place of newer collateral. What is stored
 // is verified at its own date, so that this does not depend on the clock.
-import { isRevocationList } from '../../attestation/certificate-fetcher.js';
-import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.js';
-import { isOlder, partsOf } from '../../attestation/dcap/accept-collateral.js';
-import { addressOf } from '../../http/client/failures.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { Revocations } from '../../verifier/collateral/revocations.js';
-import { cacheKeyOf } from '../../verifier/collateral/certificate-store.js';
-import { acceptUnderAny } from '../online-sources.js';
-import type { PublishedVerdict } from './published.js';
+import { isRevocationList } from '../../attestation/certificate-fetcher.ts';
+import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.ts';
+import { isOlder, partsOf } from '../../attestation/dcap/accept-collateral.ts';
+import { addressOf } from '../../http/client/failures.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { Revocations } from '../../verifier/collateral/revocations.ts';
+import { cacheKeyOf } from '../../verifier/collateral/certificate-store.ts';
+import { acceptUnderAny } from '../online-sources.ts';
+import type { PublishedVerdict } from './published.ts';
 
 /**
  * @param load reads the set that would be replaced; one that is unreadable or does not verify is no loss,

@@ -3,24 +3,24 @@ import {
   isRevocationList,
   MAX_PUBLISHED_BYTES,
   type CertificateSourceKind,
-} from '../../attestation/certificate-fetcher.js';
-import { recordedKindOf } from '../../attestation/recorded-kind.js';
-import type { RecordedAnswer } from '../../attestation/recording.js';
-import { amdRoot } from '../../attestation/roots/amd-roots.js';
-import { SNP_PRODUCTS } from '../../attestation/sev-snp/product.js';
-import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
-import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { orNull } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { addressOf } from '../../http/client/failures.js';
-import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
-import { certificateIn, type Validity, validityOf } from '../../verifier/collateral/certificate-validity.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import { type ExplicitRoot, explicitRootsOf } from '../../attestation/roots/given-roots.js';
-import { dateText } from './describe.js';
+} from '../../attestation/certificate-fetcher.ts';
+import { recordedKindOf } from '../../attestation/recorded-kind.ts';
+import type { RecordedAnswer } from '../../attestation/recording.ts';
+import { amdRoot } from '../../attestation/roots/amd-roots.ts';
+import { SNP_PRODUCTS } from '../../attestation/sev-snp/product.ts';
+import { vendorRoots } from '../../attestation/roots/vendor-roots.ts';
+import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { addressOf } from '../../http/client/failures.ts';
+import type { StoredResponse } from '../../verifier/collateral/certificate-store.ts';
+import { certificateIn, type Validity, validityOf } from '../../verifier/collateral/certificate-validity.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { parseCrl } from '../../lib/x509/crl.ts';
+import { type ExplicitRoot, explicitRootsOf } from '../../attestation/roots/given-roots.ts';
+import { dateText } from './describe.ts';
 
 /** Trust anchors for certificates and revocation lists. */
 export interface PublishedAnchors {

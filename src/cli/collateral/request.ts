@@ -1,12 +1,12 @@
-import type { CollateralRequest } from '../../attestation/collateral.js';
-import { SNP_PRODUCTS, type SnpProduct } from '../../attestation/sev-snp/product.js';
-import { parseQuote, type Quote } from '../../attestation/tdx/quote.js';
-import { decodeAttestation } from '../../attestation/wire/decode.js';
-import { readEnum } from '../../lib/encoding/enum.js';
-import { readHex } from '../../lib/encoding/hex.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { readEvidence } from '../../attestation/forms/read-evidence.js';
-import { readOption } from '../command-io.js';
+import type { CollateralRequest } from '../../attestation/collateral.ts';
+import { SNP_PRODUCTS, type SnpProduct } from '../../attestation/sev-snp/product.ts';
+import { parseQuote, type Quote } from '../../attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../attestation/wire/decode.ts';
+import { readEnum } from '../../lib/encoding/enum.ts';
+import { readHex } from '../../lib/encoding/hex.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { readEvidence } from '../../attestation/forms/read-evidence.ts';
+import { readOption } from '../command-io.ts';
 
 /**
  * The quote in a file of evidence.

@@ -1,15 +1,15 @@
-import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
-import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
-import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import type { CommandIo } from '../command-io.js';
-import { acceptUnderAny } from '../online-sources.js';
-import { type CollateralExitCode, explicitRoots, reported } from './command.js';
-import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.js';
-import { dateText, describeCollateral, describePublished } from './describe.js';
-import { gpuAnswerName, gpuRootsAmong, verifyGpuAnswer } from './gpus.js';
-import { judgePublished, publishedAnchors } from './published.js';
+import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.ts';
+import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.ts';
+import { pckAcceptance } from '../../verifier/collateral/pck-source.ts';
+import { DstackError, messageChain } from '../../lib/errors/base.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import type { CommandIo } from '../command-io.ts';
+import { acceptUnderAny } from '../online-sources.ts';
+import { type CollateralExitCode, explicitRoots, reported } from './command.ts';
+import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.ts';
+import { dateText, describeCollateral, describePublished } from './describe.ts';
+import { gpuAnswerName, gpuRootsAmong, verifyGpuAnswer } from './gpus.ts';
+import { judgePublished, publishedAnchors } from './published.ts';
 
 export interface ShowOptions {
   readonly file: string | null;

@@ -1,13 +1,13 @@
-import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
-import { NO_SOURCES, noCollateral, recordedSources, type Sources } from '../../attestation/sources.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CommandIo, readContent, readInput } from '../command-io.js';
-import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
-import { directorySources } from './directory-sources.js';
-import { isDirectory } from '../../lib/files/read-file.js';
+import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.ts';
+import { NO_SOURCES, noCollateral, recordedSources, type Sources } from '../../attestation/sources.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { type CommandIo, readContent, readInput } from '../command-io.ts';
+import { createOnlineSources, type OnlinePlaces } from '../online-sources.ts';
+import { directorySources } from './directory-sources.ts';
+import { isDirectory } from '../../lib/files/read-file.ts';
 
 export interface SourceOptions {
   /** File of a QuoteCollateralV3 JSON object or of recorded HTTP answers, or a cache directory. */

@@ -1,5 +1,5 @@
 import { Argument, Command } from 'commander';
-import type { Shell } from './script.js';
+import type { Shell } from './script.ts';
 
 export function completionCommand(): Command {
   return new Command('completion')
@@ -14,7 +14,7 @@ Load it when a shell starts:
   fish  dstack completion fish > ~/.config/fish/completions/dstack.fish`,
     )
     .action(async (shell: Shell, _options: object, command: Command) => {
-      const { completionScript } = await import('./script.js');
+      const { completionScript } = await import('./script.ts');
       process.stdout.write(completionScript(shell, command.parent ?? command));
     });
 }

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { quoted } from '../shell-word.js';
+import { quoted } from '../shell-word.ts';
 
 export type Shell = 'bash' | 'zsh' | 'fish';
 

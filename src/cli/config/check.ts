@@ -1,20 +1,20 @@
 import { stat } from 'node:fs/promises';
-import type { Environment } from '../../http/client/environment.js';
-import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
-import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { kmsConfigErrors } from '../../app/config-errors.js';
-import { otlpSettings } from '../../daemon/config/otlp-settings.js';
-import { weakChoicesLines } from '../../daemon/config/weak-choices.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import type { CommandResult } from '../command-result.js';
-import { tryAudit } from '../kms/check/audit.js';
-import { tryKeyDirectory } from '../kms/check/key-directory.js';
-import { shellWord } from '../shell-word.js';
-import type { Rehearsal } from '../rehearsal.js';
-import { chosenKmsConfig } from '../shared/admin/chosen-config.js';
-import { type Check, checkAgent, checkVerifier } from './other-services.js';
+import type { Environment } from '../../http/client/environment.ts';
+import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.ts';
+import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.ts';
+import { kmsConfigErrors } from '../../app/config-errors.ts';
+import { otlpSettings } from '../../daemon/config/otlp-settings.ts';
+import { weakChoicesLines } from '../../daemon/config/weak-choices.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import type { CommandResult } from '../command-result.ts';
+import { tryAudit } from '../kms/check/audit.ts';
+import { tryKeyDirectory } from '../kms/check/key-directory.ts';
+import { shellWord } from '../shell-word.ts';
+import type { Rehearsal } from '../rehearsal.ts';
+import { chosenKmsConfig } from '../shared/admin/chosen-config.ts';
+import { type Check, checkAgent, checkVerifier } from './other-services.ts';
 
 export type ServiceName = 'kms' | 'agent' | 'verifier';
 
@@ -70,7 +70,7 @@ async function checkKms(file: string | null, environment: Environment): Promise<
     () => true,
     (error: NodeJS.ErrnoException) => error.code !== 'ENOENT',
   );
-  const rehearsal = await (await import('../kms/check/rehearse-kms.js')).rehearseKms(config);
+  const rehearsal = await (await import('../kms/check/rehearse-kms.ts')).rehearseKms(config);
   const { problems, notes } = rehearsal;
   if (isHere && keys.status !== 'failed' && config.audit.directory === null) {
     const audit = await tryAudit(config);

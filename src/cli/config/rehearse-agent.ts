@@ -1,20 +1,20 @@
 import { existsSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { choosePlatform } from '../../app/agent/choose-platform.js';
-import { checkStart, unpinnedKmsWarning } from '../../app/agent/start-checks.js';
-import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
-import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
-import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
-import { agentConfigErrors } from '../../app/config-errors.js';
-import type { ListenerConfig } from '../../daemon/config/listener-config.js';
-import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
-import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
-import { SILENT } from '../../lib/log/log.js';
-import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
-import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identity.js';
-import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { hostsOverlap, Rehearsal } from '../rehearsal.js';
+import { choosePlatform } from '../../app/agent/choose-platform.ts';
+import { checkStart, unpinnedKmsWarning } from '../../app/agent/start-checks.ts';
+import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.ts';
+import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.ts';
+import { agentConfigErrors } from '../../app/config-errors.ts';
+import type { ListenerConfig } from '../../daemon/config/listener-config.ts';
+import { agentWeakChoices } from '../../guest-agent/config/weak-choices.ts';
+import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.ts';
+import { SILENT } from '../../lib/log/log.ts';
+import { CollateralFile } from '../../verifier/collateral/collateral-file.ts';
+import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identity.ts';
+import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { hostsOverlap, Rehearsal } from '../rehearsal.ts';
 
 /** The host fills this directory when the guest boots, so it is missing where images are built. */
 const HOST_SHARED = '/dstack/.host-shared/';

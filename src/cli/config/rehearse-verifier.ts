@@ -1,11 +1,11 @@
-import { createVerifierServices, warnOfUnwritableCaches } from '../../app/verifier/services.js';
-import { SILENT } from '../../lib/log/log.js';
+import { createVerifierServices, warnOfUnwritableCaches } from '../../app/verifier/services.ts';
+import { SILENT } from '../../lib/log/log.ts';
 import {
   parseVerifierConfig,
   readVerifierConfig,
   type VerifierDocument,
-} from '../../verifier/config/verifier-config.js';
-import { Rehearsal } from '../rehearsal.js';
+} from '../../verifier/config/verifier-config.ts';
+import { Rehearsal } from '../rehearsal.ts';
 
 /** Reads every file that the Verifier service reads at its start. @throws ConfigError CONFIG_INVALID */
 export async function checkVerifier(

@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
-import { newChallenge } from '../../attestation/verdict/challenge.js';
+import { newChallenge } from '../../attestation/verdict/challenge.ts';
 import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
-import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { System } from './bring-up.js';
-import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
-import { evidenceChecks } from './evidence-checks.js';
-import { type Client, tlsClient, unixClient } from './http.js';
-import { CHALLENGE, MACHINE_KINDS, type MachineKind } from './platforms.js';
-import { acceptedByCommand, gpusAcceptedByCommand } from './verify-evidence.js';
-import type { Workspace } from './workspace.js';
+import { JWKS_PATH } from '../../kms/identity/openid-documents.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { System } from './bring-up.ts';
+import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.ts';
+import { evidenceChecks } from './evidence-checks.ts';
+import { type Client, tlsClient, unixClient } from './http.ts';
+import { CHALLENGE, MACHINE_KINDS, type MachineKind } from './platforms.ts';
+import { acceptedByCommand, gpusAcceptedByCommand } from './verify-evidence.ts';
+import type { Workspace } from './workspace.ts';
 
 const CONNECT = '/dstack.guestagent.v1.GuestAgent';
 

@@ -1,13 +1,13 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { answered, ok } from './responses.js';
-import type { DstackProcess } from './child.js';
-import { KEYS } from '../shared/development/folder.js';
-import { httpClient } from './http.js';
-import type { KmsMeasurement } from '../fleet/machines/simulated-measurement.js';
-import { type DevelopmentRoot, developmentRoots, rootToPin } from '../shared/development/roots.js';
-import type { Workspace } from './workspace.js';
+import { answered, ok } from './responses.ts';
+import type { DstackProcess } from './child.ts';
+import { KEYS } from '../shared/development/folder.ts';
+import { httpClient } from './http.ts';
+import type { KmsMeasurement } from '../fleet/machines/simulated-measurement.ts';
+import { type DevelopmentRoot, developmentRoots, rootToPin } from '../shared/development/roots.ts';
+import type { Workspace } from './workspace.ts';
 
 /** True if the KMS made its root keys in an earlier run. The file is the last one that it writes. */
 export function hasRootKeys(directory: string): boolean {

@@ -1,8 +1,8 @@
 import { copyFileSync, existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { printable } from '../../lib/encoding/printable.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { systemRoot } from './bootstrap.js';
+import { printable } from '../../lib/encoding/printable.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { systemRoot } from './bootstrap.ts';
 import {
   agentUp,
   builtInPin,
@@ -12,15 +12,15 @@ import {
   type System,
   warnOfLeakedPin,
   writePolicy,
-} from './bring-up.js';
-import { type DstackProcess, startDstack } from './child.js';
-import { kmsCaOf } from './clients.js';
-import { writeExpectFile } from './expectations.js';
-import { replaceFile } from '../shared/development/folder.js';
-import { readSettings } from './generated-files.js';
-import { updateDatabase } from './practice-database.js';
-import { PracticeFleet } from './practice-fleet.js';
-import { type Application, type Workspace, writeApplication, writeSystemConfig } from './workspace.js';
+} from './bring-up.ts';
+import { type DstackProcess, startDstack } from './child.ts';
+import { kmsCaOf } from './clients.ts';
+import { writeExpectFile } from './expectations.ts';
+import { replaceFile } from '../shared/development/folder.ts';
+import { readSettings } from './generated-files.ts';
+import { updateDatabase } from './practice-database.ts';
+import { PracticeFleet } from './practice-fleet.ts';
+import { type Application, type Workspace, writeApplication, writeSystemConfig } from './workspace.ts';
 
 const LOOK_MS = 250;
 

@@ -1,25 +1,25 @@
 import { copyFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { DevelopmentSystem } from '../shared/development/system-file.js';
-import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons.js';
-import { valueAt } from '../../lib/config/merge.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.js';
-import { withEditLock } from '../policy/edit-lock.js';
-import { answered, ok, opened, refusalOf } from './responses.js';
-import { awaitOnboarding, bootstrap, caPublicKey, hasRootKeys, systemRoot } from './bootstrap.js';
-import { type ClientPair, kmsCaOf, OTHER_APPS, serverCaFile, writeClients } from './clients.js';
-import { type DstackProcess, startDstack } from './child.js';
-import { writeExpectFile } from './expectations.js';
-import { readManifest } from '../shared/development/folder.js';
-import { readSettings, updateSettings } from './generated-files.js';
-import type { Settings } from './merge-edits.js';
-import { tlsClient, unixClient } from './http.js';
-import { computeKmsMeasurement, type KmsMeasurement } from '../fleet/machines/simulated-measurement.js';
-import { imageOf, MACHINE_KINDS } from './platforms.js';
-import { developmentRoots, hasLeaked, leakedPinWarning } from '../shared/development/roots.js';
-import { type Application, type Workspace, writeApplication } from './workspace.js';
+import type { DevelopmentSystem } from '../shared/development/system-file.ts';
+import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons.ts';
+import { valueAt } from '../../lib/config/merge.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.ts';
+import { withEditLock } from '../policy/edit-lock.ts';
+import { answered, ok, opened, refusalOf } from './responses.ts';
+import { awaitOnboarding, bootstrap, caPublicKey, hasRootKeys, systemRoot } from './bootstrap.ts';
+import { type ClientPair, kmsCaOf, OTHER_APPS, serverCaFile, writeClients } from './clients.ts';
+import { type DstackProcess, startDstack } from './child.ts';
+import { writeExpectFile } from './expectations.ts';
+import { readManifest } from '../shared/development/folder.ts';
+import { readSettings, updateSettings } from './generated-files.ts';
+import type { Settings } from './merge-edits.ts';
+import { tlsClient, unixClient } from './http.ts';
+import { computeKmsMeasurement, type KmsMeasurement } from '../fleet/machines/simulated-measurement.ts';
+import { imageOf, MACHINE_KINDS } from './platforms.ts';
+import { developmentRoots, hasLeaked, leakedPinWarning } from '../shared/development/roots.ts';
+import { type Application, type Workspace, writeApplication } from './workspace.ts';
 
 /**
  * A running KMS and guest agent, with everything that clients need to reach them; written to `system.json` as it is.

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { CompleteResponse, SessionClient } from './http.js';
-import { ok } from './responses.js';
+import type { CompleteResponse, SessionClient } from './http.ts';
+import { ok } from './responses.ts';
 
 /** Has a client closed after the last check. */
 export type Keep = <T extends Pick<SessionClient, 'close'>>(client: T) => T;

@@ -2,8 +2,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { STARTED_BY_DEV } from '../../lib/crypto/secp256k1-choice.js';
-import { quickLaunch } from './quick-loading.js';
+import { STARTED_BY_DEV } from '../../lib/crypto/secp256k1-choice.ts';
+import { quickLaunch } from './quick-loading.ts';
 
 const at = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
 /** The running program: beside this file in a bundle, or among the compiled files. Sources run directly take the bundle. */

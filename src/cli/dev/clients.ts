@@ -1,24 +1,24 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { stripForCertificate } from '../../attestation/wire/strip.js';
-import { makeProof, type ProofKey } from '../../lib/crypto/key-proof.js';
-import { randomP256Key } from '../../lib/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../lib/crypto/report-data.js';
-import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { issueRaClient } from '../../lib/x509/profiles.js';
-import { defaultValidity } from '../../lib/x509/validity.js';
-import { createMachine } from '../../simulator/machines.js';
-import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.js';
-import type { DevelopmentRoot } from '../shared/development/roots.js';
-import { MACHINE_KINDS } from './platforms.js';
-import { proofKeysUnder } from './proof-keys.js';
-import type { Application, Workspace } from './workspace.js';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { osImageHashOf } from '../../attestation/evidence/vm-config.ts';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { stripForCertificate } from '../../attestation/wire/strip.ts';
+import { makeProof, type ProofKey } from '../../lib/crypto/key-proof.ts';
+import { randomP256Key } from '../../lib/crypto/p256.ts';
+import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../lib/crypto/report-data.ts';
+import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { issueRaClient } from '../../lib/x509/profiles.ts';
+import { defaultValidity } from '../../lib/x509/validity.ts';
+import { createMachine } from '../../simulator/machines.ts';
+import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.ts';
+import type { DevelopmentRoot } from '../shared/development/roots.ts';
+import { MACHINE_KINDS } from './platforms.ts';
+import { proofKeysUnder } from './proof-keys.ts';
+import type { Application, Workspace } from './workspace.ts';
 
 /** PEM files of an RA-TLS client certificate and its key. */
 export interface ClientPair {

@@ -1,23 +1,23 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { initCommandFor } from '../shared/project/development-advice.js';
-import { composeInside } from '../shared/compose/docker-compose.js';
-import { pinsOfProject } from '../shared/project/outputs.js';
-import { APP_COMPOSE, EXPECT, firstAppId } from '../shared/project/project.js';
-import { readComposeFile } from '../shared/project/read-application.js';
-import { SETTINGS } from '../shared/project/settings.js';
-import { policyNamesRoot } from '../shared/project/site.js';
-import { shellWord } from '../shell-word.js';
-import { mergeDocuments } from '../../lib/config/merge.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import type { Engine } from './containers/engine.js';
-import { readManifest, replaceFile, writeManifest } from '../shared/development/folder.js';
-import { updateSettings } from './generated-files.js';
-import { developmentRoots, hasLeaked, leakedPinWarning, rootToPin } from '../shared/development/roots.js';
-import { publishedId, sharedIdWarnings, otherApplications } from './shared-ids.js';
-import { agentConfig, type Application, keysFileOf, type Workspace } from './workspace.js';
+import { initCommandFor } from '../shared/project/development-advice.ts';
+import { composeInside } from '../shared/compose/docker-compose.ts';
+import { pinsOfProject } from '../shared/project/outputs.ts';
+import { APP_COMPOSE, EXPECT, firstAppId } from '../shared/project/project.ts';
+import { readComposeFile } from '../shared/project/read-application.ts';
+import { SETTINGS } from '../shared/project/settings.ts';
+import { policyNamesRoot } from '../shared/project/site.ts';
+import { shellWord } from '../shell-word.ts';
+import { mergeDocuments } from '../../lib/config/merge.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import type { Engine } from './containers/engine.ts';
+import { readManifest, replaceFile, writeManifest } from '../shared/development/folder.ts';
+import { updateSettings } from './generated-files.ts';
+import { developmentRoots, hasLeaked, leakedPinWarning, rootToPin } from '../shared/development/roots.ts';
+import { publishedId, sharedIdWarnings, otherApplications } from './shared-ids.ts';
+import { agentConfig, type Application, keysFileOf, type Workspace } from './workspace.ts';
 
 /** An application of `--compose`, with a guest agent of its own. */
 export interface ComposeApplication extends Application {

@@ -1,8 +1,8 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError, Option, type ParseOptionsResult } from 'commander';
-import { several } from '../option-values.js';
-import type { DevOptions } from './run.js';
+import { several } from '../option-values.ts';
+import type { DevOptions } from './run.ts';
 
 /**
  * In the home folder: the same keys wherever it is started, in no repository, and a short path for the sockets. Asked for
@@ -79,8 +79,8 @@ export function devCommand(): Command {
       if (options.up && options.compose === undefined) dev.error('error: --up needs --compose');
       if (options.secrets !== undefined && !options.up) dev.error('error: --secrets needs --up');
       if (options.once && dev.argv.length > 0) dev.error('error: --once runs its own checks, and no program');
-      (await import('./quick-loading.js')).loadQuickly();
-      const { runDev } = await import('./run.js');
+      (await import('./quick-loading.ts')).loadQuickly();
+      const { runDev } = await import('./run.ts');
       await runDev(options, dev.argv, homeDirectory(options));
     });
 }
@@ -91,7 +91,7 @@ function envCommand(): Command {
     .addOption(directoryOption())
     .action(async (_options: unknown, command: Command) => {
       const options = command.optsWithGlobals<DevOptions>();
-      const { printEnvironment } = await import('./run.js');
+      const { printEnvironment } = await import('./run.ts');
       printEnvironment(options.dir ?? homeDirectory(options));
     });
 }

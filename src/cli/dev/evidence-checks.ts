@@ -1,13 +1,13 @@
-import { decodeAttestation } from '../../attestation/wire/decode.js';
-import { parseNsmDocument } from '../../attestation/nitro/document.js';
-import { parseQuote } from '../../attestation/tdx/quote.js';
-import { quotedPcr } from '../../attestation/tpm/pcrs.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
-import type { Client } from './http.js';
-import { CHALLENGE, MACHINE_KINDS } from './platforms.js';
-import { acceptedByCommand, genuineByCommand, refusedByCommand } from './verify-evidence.js';
-import type { Workspace } from './workspace.js';
+import { decodeAttestation } from '../../attestation/wire/decode.ts';
+import { parseNsmDocument } from '../../attestation/nitro/document.ts';
+import { parseQuote } from '../../attestation/tdx/quote.ts';
+import { quotedPcr } from '../../attestation/tpm/pcrs.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.ts';
+import type { Client } from './http.ts';
+import { CHALLENGE, MACHINE_KINDS } from './platforms.ts';
+import { acceptedByCommand, genuineByCommand, refusedByCommand } from './verify-evidence.ts';
+import type { Workspace } from './workspace.ts';
 
 /**
  * Checks the evidence calls of the guest agent. Each succeeds on the platforms that support it; on others its error

@@ -1,10 +1,10 @@
-import { agentChecks } from './agent-checks.js';
-import type { System } from './bring-up.js';
-import { type Keep, runChecks } from './checks.js';
-import type { Client } from './http.js';
-import { kmsChecks } from './kms-checks.js';
-import { sessionChecks } from './session-checks.js';
-import type { Workspace } from './workspace.js';
+import { agentChecks } from './agent-checks.ts';
+import type { System } from './bring-up.ts';
+import { type Keep, runChecks } from './checks.ts';
+import type { Client } from './http.ts';
+import { kmsChecks } from './kms-checks.ts';
+import { sessionChecks } from './session-checks.ts';
+import type { Workspace } from './workspace.ts';
 
 /** Exercises every documented call, with a line for each check. @throws Error for the first that fails */
 export async function exercise(system: System, workspace: Workspace, say: (line: string) => void): Promise<void> {

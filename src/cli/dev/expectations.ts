@@ -1,9 +1,9 @@
 // `dstack verify` needs an expect file and a list of accepted weaknesses for the development system.
 import { join } from 'node:path';
-import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.js';
-import { replaceFile } from '../shared/development/folder.js';
-import { type DevelopmentPlatform, imageOf } from './platforms.js';
-import type { Application, Workspace } from './workspace.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.ts';
+import { replaceFile } from '../shared/development/folder.ts';
+import { type DevelopmentPlatform, imageOf } from './platforms.ts';
+import type { Application, Workspace } from './workspace.ts';
 
 /** The checks give no minimum firmware for SEV-SNP. No NitroTPM shows that debugging is off. */
 export const ACCEPTED: Partial<Record<DevelopmentPlatform, readonly string[]>> = {

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { shellWord } from '../shell-word.js';
+import { shellWord } from '../shell-word.ts';
 
 /** By default, the kernel gives none of these ports to an outgoing connection or to a listener on port 0. */
 const SPARE = { from: 14_000, to: 32_000, tries: 200 };

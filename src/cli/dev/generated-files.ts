@@ -2,12 +2,12 @@ import { createHash } from 'node:crypto';
 import { constants, copyFileSync, existsSync, readFileSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
 import { parse, stringify } from 'smol-toml';
-import { loadConfigFile } from '../../lib/config/load-file.js';
-import { isTable } from '../../lib/config/merge.js';
-import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { readManifest, replaceFile, writeManifest } from '../shared/development/folder.js';
-import { isSame, mergeEdits, type Settings, valueAt } from './merge-edits.js';
+import { loadConfigFile } from '../../lib/config/load-file.ts';
+import { isTable } from '../../lib/config/merge.ts';
+import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { readManifest, replaceFile, writeManifest } from '../shared/development/folder.ts';
+import { isSame, mergeEdits, type Settings, valueAt } from './merge-edits.ts';
 
 /** Keys whose values follow from the options of a start or from the KMS's root, besides paths. */
 const DERIVED_KEYS = new Set(['port', 'machine', 'gpus', 'kms_urls', 'vm_config', 'key_provider_id']);

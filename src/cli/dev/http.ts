@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs';
 import { Agent, type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { buffer } from 'node:stream/consumers';
-import { SESSION_EXPORTER } from '../../lib/crypto/session-report-data.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import type { ClientPair } from './clients.js';
+import { SESSION_EXPORTER } from '../../lib/crypto/session-report-data.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import type { ClientPair } from './clients.ts';
 
 /** The complete response to a request. */
 export interface CompleteResponse {
@@ -59,7 +59,7 @@ export interface SessionClient extends Pick<Client, 'close'> {
 export async function sessionClient(origin: string, caFile: string, client: ClientPair | null): Promise<SessionClient> {
   const { hostname, port } = new URL(origin);
   const trust = { rootPem: readFileSync(caFile, 'utf8'), check: async () => null };
-  const { raTlsConnect } = await import('../../client/ra-tls-connect.js');
+  const { raTlsConnect } = await import('../../client/ra-tls-connect.ts');
   const { socket } = await raTlsConnect({
     host: hostname,
     port: Number(port),
@@ -69,7 +69,7 @@ export async function sessionClient(origin: string, caFile: string, client: Clie
     connectTimeoutMs: 5_000,
     signal: AbortSignal.timeout(60_000),
   });
-  const { requestOver } = await import('../../http/client/unpooled.js');
+  const { requestOver } = await import('../../http/client/unpooled.ts');
   return {
     async post(path, message) {
       const { status, body } = await requestOver(socket, new URL(`${origin}${path}`), {

@@ -1,8 +1,8 @@
 import { hkdfSync } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { decodeText } from '../../lib/encoding/text.js';
-import type { System } from './bring-up.js';
+import { decodeText } from '../../lib/encoding/text.ts';
+import type { System } from './bring-up.ts';
 import {
   type Checks,
   expectConnectRefusal,
@@ -11,9 +11,9 @@ import {
   expectTrue,
   type Keep,
   success,
-} from './checks.js';
-import { type Client, tlsClient, unixClient } from './http.js';
-import { OTHER_APPS } from './clients.js';
+} from './checks.ts';
+import { type Client, tlsClient, unixClient } from './http.ts';
+import { OTHER_APPS } from './clients.ts';
 
 const NAME = 'my-api-key';
 const CONNECT_GET_KEY = '/dstack.kms.v1.KMS/GetKey';

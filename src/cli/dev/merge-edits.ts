@@ -1,4 +1,4 @@
-import { isTable } from '../../lib/config/merge.js';
+import { isTable } from '../../lib/config/merge.ts';
 
 export type Settings = Readonly<Record<string, unknown>>;
 

@@ -1,19 +1,19 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { shellWord } from '../shell-word.js';
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { System } from './bring-up.js';
-import { curlOptionsFile } from './clients.js';
-import type { Rehearsal } from './containers/compose-project.js';
-import { ACCEPTED, expectFileOf } from './expectations.js';
-import { imageOf } from './platforms.js';
-import type { Refusal } from './responses.js';
-import { developmentRoots, hasLeaked } from '../shared/development/roots.js';
-import { environmentFile, typed } from './shell.js';
-import { agentAddress, type Application, type Workspace } from './workspace.js';
+import { shellWord } from '../shell-word.ts';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { System } from './bring-up.ts';
+import { curlOptionsFile } from './clients.ts';
+import type { Rehearsal } from './containers/compose-project.ts';
+import { ACCEPTED, expectFileOf } from './expectations.ts';
+import { imageOf } from './platforms.ts';
+import type { Refusal } from './responses.ts';
+import { developmentRoots, hasLeaked } from '../shared/development/roots.ts';
+import { environmentFile, typed } from './shell.ts';
+import { agentAddress, type Application, type Workspace } from './workspace.ts';
 
 const USUAL_SOCKET = '/var/run/dstack.sock';
 const NO_ATTESTATION =
@@ -105,8 +105,8 @@ export async function stepToKeys(
   // A new version with the same pin would get no keys either.
   if (compose !== undefined && hasLeaked(developmentRoots(workspace.directory), hex(compose.keyProviderId)))
     return 'It pins a root that has leaked. Give it the new root, as the warning above says.';
-  const { loadPolicy } = await import('../policy/edit.js');
-  const { practiceDatabase } = await import('./practice-database.js');
+  const { loadPolicy } = await import('../policy/edit.ts');
+  const { practiceDatabase } = await import('./practice-database.ts');
   let policy: string;
   let parts: PolicyParts | null;
   try {

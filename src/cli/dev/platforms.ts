@@ -1,14 +1,14 @@
-import type { TeeVariant } from '../../attestation/tee-variant.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { developmentGcpImage } from '../../simulator/gcp/gcp-image.js';
-import type { MachineName } from '../../simulator/machines.js';
-import { developmentPcrs } from '../../simulator/nitro/nitro-platform.js';
-import { developmentAwsImage } from '../../simulator/nitro/nitro-tpm-image.js';
-import { developmentOsImage, type TdxDocumentVersion } from '../../simulator/os-image.js';
-import type { DevelopmentRootKey } from '../../simulator/roots.js';
-import { snpLaunchDigest } from '../../simulator/snp/snp-machine.js';
-import { developmentBoot } from '../../simulator/tdx/tdx-boot-log.js';
+import type { TeeVariant } from '../../attestation/tee-variant.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { developmentGcpImage } from '../../simulator/gcp/gcp-image.ts';
+import type { MachineName } from '../../simulator/machines.ts';
+import { developmentPcrs } from '../../simulator/nitro/nitro-platform.ts';
+import { developmentAwsImage } from '../../simulator/nitro/nitro-tpm-image.ts';
+import { developmentOsImage, type TdxDocumentVersion } from '../../simulator/os-image.ts';
+import type { DevelopmentRootKey } from '../../simulator/roots.ts';
+import { snpLaunchDigest } from '../../simulator/snp/snp-machine.ts';
+import { developmentBoot } from '../../simulator/tdx/tdx-boot-log.ts';
 
 /** The platform of the applications in a development system. Its KMS always runs on TDX. */
 export type DevelopmentPlatform = 'tdx' | 'gcp-tdx' | 'nitro' | 'nitro-tpm' | 'sev-snp';

@@ -1,12 +1,12 @@
 // The policy of a practice fleet whose fleet.toml names a database.
 import { existsSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { readFleetFile } from '../shared/fleet-file/fleet-file.js';
-import { editPolicy } from '../policy/edit.js';
-import { readManifest } from '../shared/development/folder.js';
-import { isSame, mergeEdits, type Settings } from './merge-edits.js';
-import type { Workspace } from './workspace.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { readFleetFile } from '../shared/fleet-file/fleet-file.ts';
+import { editPolicy } from '../policy/edit.ts';
+import { readManifest } from '../shared/development/folder.ts';
+import { isSame, mergeEdits, type Settings } from './merge-edits.ts';
+import type { Workspace } from './workspace.ts';
 
 /** The URL of the database that the folder's fleet.toml names; null without one. */
 export function practiceDatabase({ directory }: Workspace): string | null {

@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
-import { replaceFile } from '../shared/development/folder.js';
+import { replaceFile } from '../shared/development/folder.ts';
 
 export interface PracticeReplica {
   readonly name: string;

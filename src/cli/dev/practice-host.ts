@@ -1,20 +1,20 @@
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
-import { mergeDocuments } from '../../lib/config/merge.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { portOf } from '../shared/fleet-file/fleet-schema.js';
-import type { Machine } from '../fleet/folder/machines.js';
-import { isOfEarlierRelease } from '../fleet/machines/machines.js';
-import { withoutRemovedSettings } from '../shared/fleet-file/migration.js';
-import { CONFIG_FOLDER } from '../fleet/machines/machine-files.js';
-import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../shared/fleet-file/machine-settings.js';
-import { tableOf } from '../shared/compose/tree.js';
-import { composeInside } from '../shared/compose/docker-compose.js';
-import { APP_COMPOSE, firstAppId } from '../shared/project/project.js';
-import { type DstackProcess, startDstack } from './child.js';
-import { listens, opened } from './responses.js';
+import { mergeDocuments } from '../../lib/config/merge.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { portOf } from '../shared/fleet-file/fleet-schema.ts';
+import type { Machine } from '../fleet/folder/machines.ts';
+import { isOfEarlierRelease } from '../fleet/machines/machines.ts';
+import { withoutRemovedSettings } from '../shared/fleet-file/migration.ts';
+import { CONFIG_FOLDER } from '../fleet/machines/machine-files.ts';
+import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../shared/fleet-file/machine-settings.ts';
+import { tableOf } from '../shared/compose/tree.ts';
+import { composeInside } from '../shared/compose/docker-compose.ts';
+import { APP_COMPOSE, firstAppId } from '../shared/project/project.ts';
+import { type DstackProcess, startDstack } from './child.ts';
+import { listens, opened } from './responses.ts';
 
 const ADDRESS = '127.0.0.1';
 

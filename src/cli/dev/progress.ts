@@ -1,4 +1,4 @@
-import { drawProgress, withProgress } from '../progress.js';
+import { drawProgress, withProgress } from '../progress.ts';
 
 export interface Progress {
   readonly say: (line: string) => void;

@@ -1,11 +1,11 @@
 import { globSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { deriveProofKey } from '../../kms/keys/derive-app-keys.js';
-import type { ProofKey } from '../../lib/crypto/key-proof.js';
-import { p256KeyFromPem } from '../../lib/crypto/p256-pem.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { KEYS } from '../shared/development/folder.js';
-import type { DevelopmentRoot } from '../shared/development/roots.js';
+import { deriveProofKey } from '../../kms/keys/derive-app-keys.ts';
+import type { ProofKey } from '../../lib/crypto/key-proof.ts';
+import { p256KeyFromPem } from '../../lib/crypto/p256-pem.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { KEYS } from '../shared/development/folder.ts';
+import type { DevelopmentRoot } from '../shared/development/roots.ts';
 
 /**
  * Derives the proof keys of applications from the files of a development root, which a single KMS has in its key

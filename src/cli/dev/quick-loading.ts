@@ -2,7 +2,7 @@
 import module from 'node:module';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { QUICK_START } from '../../lib/config/quick-start.js';
+import { QUICK_START } from '../../lib/config/quick-start.ts';
 
 /** The package runs a few bundles, and `npm start` a thousand compiled files. */
 const isCheckout = import.meta.url.endsWith('/dist/src/cli/dev/quick-loading.js');

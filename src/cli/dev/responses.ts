@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { connect, type NetConnectOpts } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { DstackProcess } from './child.js';
-import { type CompleteResponse, unixClient } from './http.js';
+import type { DstackProcess } from './child.ts';
+import { type CompleteResponse, unixClient } from './http.ts';
 
 /** Why an agent has no keys. */
 export interface Refusal {

@@ -1,12 +1,12 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { endChildren } from './child.js';
-import { withSteps } from './progress.js';
-import { exerciseSystem, runSystem, type SystemOptions } from './system.js';
-import { environmentFile, typed } from './shell.js';
-import { statusOfSignal, UserCommand } from './user-command.js';
-import { messageChain } from '../../lib/errors/base.js';
+import { endChildren } from './child.ts';
+import { withSteps } from './progress.ts';
+import { exerciseSystem, runSystem, type SystemOptions } from './system.ts';
+import { environmentFile, typed } from './shell.ts';
+import { statusOfSignal, UserCommand } from './user-command.ts';
+import { messageChain } from '../../lib/errors/base.ts';
 
 export interface DevOptions extends SystemOptions {
   readonly once: boolean;

@@ -1,18 +1,18 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
-import { createAgentCall } from '../../kms/self/agent-http.js';
-import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
-import { randomP256Key } from '../../lib/crypto/p256.js';
-import { certificateReportData } from '../../lib/crypto/report-data.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { signCsr } from '../../lib/x509/csr.js';
-import type { System } from './bring-up.js';
-import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
-import { attestedPair, type ClientPem, machineOf, OTHER_APPS } from './clients.js';
-import { type CompleteResponse, type SessionClient, sessionClient, unixClient } from './http.js';
-import { genuineByCommand } from './verify-evidence.js';
-import type { Workspace } from './workspace.js';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.ts';
+import { createAgentCall } from '../../kms/self/agent-http.ts';
+import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.ts';
+import { randomP256Key } from '../../lib/crypto/p256.ts';
+import { certificateReportData } from '../../lib/crypto/report-data.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { signCsr } from '../../lib/x509/csr.ts';
+import type { System } from './bring-up.ts';
+import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.ts';
+import { attestedPair, type ClientPem, machineOf, OTHER_APPS } from './clients.ts';
+import { type CompleteResponse, type SessionClient, sessionClient, unixClient } from './http.ts';
+import { genuineByCommand } from './verify-evidence.ts';
+import type { Workspace } from './workspace.ts';
 
 type Machine = Parameters<typeof attestedPair>[0];
 

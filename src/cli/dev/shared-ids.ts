@@ -1,13 +1,13 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { attempt } from '../attempt.js';
-import { composeInside } from '../shared/compose/docker-compose.js';
-import { projectOf } from '../shared/project/outputs.js';
-import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../shared/project/project.js';
-import { resemblance } from '../shared/compose/resemblance.js';
-import { shellWord } from '../shell-word.js';
-import type { Manifest } from '../shared/development/folder.js';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import { attempt } from '../attempt.ts';
+import { composeInside } from '../shared/compose/docker-compose.ts';
+import { projectOf } from '../shared/project/outputs.ts';
+import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../shared/project/project.ts';
+import { resemblance } from '../shared/compose/resemblance.ts';
+import { shellWord } from '../shell-word.ts';
+import type { Manifest } from '../shared/development/folder.ts';
 
 // A development folder remembers the id of each file that it has run. So it knows of copies that no project's files show.
 // A damaged file of another project stops no command.

@@ -1,10 +1,10 @@
 import { homedir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { quoted } from '../shell-word.js';
-import type { System } from './bring-up.js';
-import { foundryProgram } from './chain/anvil.js';
-import { DSTACK } from './child.js';
+import { quoted } from '../shell-word.ts';
+import type { System } from './bring-up.ts';
+import { foundryProgram } from './chain/anvil.ts';
+import { DSTACK } from './child.ts';
 
 /** A path as a person types it in a shell: below `~` if possible, quoted if necessary. */
 export function typed(path: string): string {

@@ -1,25 +1,25 @@
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import { valueAt } from '../../lib/config/merge.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
-import { hasRootKeys } from './bootstrap.js';
-import { bringUp, type System } from './bring-up.js';
-import type { ComposeContext } from './compose-agents.js';
-import { KEYS, openFolder, readManifest } from '../shared/development/folder.js';
-import { claim, freePort } from './free-port.js';
-import { editedFiles, readSettings, updateFile } from './generated-files.js';
-import { composeLines, fleetLines, newcomerLines } from './next-steps.js';
-import { MACHINE_KINDS } from './platforms.js';
-import type { Progress } from './progress.js';
-import { listens } from './responses.js';
-import { environmentFile, shellEnvironment, typed } from './shell.js';
-import type { UserCommand } from './user-command.js';
-import { serveVerifierPage } from './verifier-page.js';
-import { agentAddress, createWorkspace, type SystemChain, type Workspace } from './workspace.js';
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.ts';
+import { valueAt } from '../../lib/config/merge.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.ts';
+import { hasRootKeys } from './bootstrap.ts';
+import { bringUp, type System } from './bring-up.ts';
+import type { ComposeContext } from './compose-agents.ts';
+import { KEYS, openFolder, readManifest } from '../shared/development/folder.ts';
+import { claim, freePort } from './free-port.ts';
+import { editedFiles, readSettings, updateFile } from './generated-files.ts';
+import { composeLines, fleetLines, newcomerLines } from './next-steps.ts';
+import { MACHINE_KINDS } from './platforms.ts';
+import type { Progress } from './progress.ts';
+import { listens } from './responses.ts';
+import { environmentFile, shellEnvironment, typed } from './shell.ts';
+import type { UserCommand } from './user-command.ts';
+import { serveVerifierPage } from './verifier-page.ts';
+import { agentAddress, createWorkspace, type SystemChain, type Workspace } from './workspace.ts';
 
 /** Settings by which `dstack dev` finds and registers its services, with the option that chooses each. */
 const FIXED_SETTINGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
@@ -82,7 +82,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
     const starting =
       replicas === undefined
         ? bringUp(workspace, say, log, { withAgent, onboard: run.onboard, quickStart: true })
-        : (await import('./bring-up-fleet.js')).bringUpFleet(workspace, say, log, { ...run, replicas, withAgent });
+        : (await import('./bring-up-fleet.ts')).bringUpFleet(workspace, say, log, { ...run, replicas, withAgent });
     const running = await Promise.race([starting, stopped]);
     if (running === undefined) return null;
     isUp = true;
@@ -148,10 +148,10 @@ async function prepareCompose(run: DevelopmentRun) {
   const { directory, compose: composeFiles = [], secrets: secretsFile } = run;
   if (composeFiles.length === 0) return null;
   const [{ ComposeAgents }, { readComposeFile }, { findEngine }, { readPlainSecrets }] = await Promise.all([
-    import('./compose-agents.js'),
-    import('../shared/project/read-application.js'),
-    import('./containers/engine.js'),
-    import('./containers/secrets.js'),
+    import('./compose-agents.ts'),
+    import('../shared/project/read-application.ts'),
+    import('./containers/engine.ts'),
+    import('./containers/secrets.ts'),
   ]);
   for (const file of composeFiles) readComposeFile(file, () => '');
   if (secretsFile !== undefined) readPlainSecrets(secretsFile);
@@ -179,7 +179,7 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   try {
     const running = await bringUp(workspace, run.say, log, { onboard: run.onboard, quickStart: true });
     // Loaded only here: the checks need half as much again as the system itself.
-    const { exercise } = await import('./exercise.js');
+    const { exercise } = await import('./exercise.ts');
     await exercise(running.system, workspace, run.say).finally(running.stop);
   } catch (error) {
     await copyLog(logFile);
@@ -229,7 +229,7 @@ async function prepare(run: DevelopmentRun): Promise<Workspace> {
 async function startChain(directory: string, say: DevelopmentRun['say']): Promise<SystemChain> {
   say('starting a local chain …');
   openFolder(directory);
-  const { startSystemChain } = await import('./chain/system-chain.js');
+  const { startSystemChain } = await import('./chain/system-chain.ts');
   return startSystemChain(directory);
 }
 

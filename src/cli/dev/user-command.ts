@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { constants } from 'node:os';
 import { delimiter, join } from 'node:path';
-import type { System } from './bring-up.js';
-import { stopChild } from './child.js';
-import { replaceFile } from '../shared/development/folder.js';
-import { dstackInvocation, systemVariables } from './shell.js';
+import type { System } from './bring-up.ts';
+import { stopChild } from './child.ts';
+import { replaceFile } from '../shared/development/folder.ts';
+import { dstackInvocation, systemVariables } from './shell.ts';
 
 /** Milliseconds that a command has to end after its system has failed. */
 const STOP_MS = 10_000;

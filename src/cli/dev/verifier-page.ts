@@ -6,12 +6,12 @@ import { existsSync, readFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { basename, join } from 'node:path';
-import { messageChain } from '../../lib/errors/base.js';
-import { packageFolder } from '../../lib/files/build-version.js';
-import type { System } from './bring-up.js';
-import { ACCEPTED, expectFileOf } from './expectations.js';
-import { httpClient } from './http.js';
-import type { Workspace } from './workspace.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { packageFolder } from '../../lib/files/build-version.ts';
+import type { System } from './bring-up.ts';
+import { ACCEPTED, expectFileOf } from './expectations.ts';
+import { httpClient } from './http.ts';
+import type { Workspace } from './workspace.ts';
 
 const NOTICE = `<p class="verdict unproven">This copy is served by <code>dstack dev</code>, and trusts its simulated hardware.
 The form is filled in, and its address leads to your guest agent. Verify no real application here.</p>`;

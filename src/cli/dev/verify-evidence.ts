@@ -1,15 +1,15 @@
 import { writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { PLATFORMS } from '../../attestation/tee-variant.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.js';
-import { runVerify, type VerifyCommandOptions } from '../verify/command.js';
-import { expectEqual } from './checks.js';
-import { ACCEPTED, expectFileOf } from './expectations.js';
-import { CHALLENGE, imageOf } from './platforms.js';
-import type { Workspace } from './workspace.js';
+import { PLATFORMS } from '../../attestation/tee-variant.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.ts';
+import { runVerify, type VerifyCommandOptions } from '../verify/command.ts';
+import { expectEqual } from './checks.ts';
+import { ACCEPTED, expectFileOf } from './expectations.ts';
+import { CHALLENGE, imageOf } from './platforms.ts';
+import type { Workspace } from './workspace.ts';
 
 type Demands = Partial<VerifyCommandOptions>;
 

@@ -1,15 +1,15 @@
 import { resolve } from 'node:path';
-import { agentAddress, explainFolder, isAwaited } from '../../../sdk/typescript/src/agent-address.js';
-import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { DstackError } from '../../../sdk/typescript/src/dstack-error.js';
-import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { keySource } from '../agent-client/describe.js';
-import { shellWord } from '../shell-word.js';
-import { codeOf, failure, type Finding } from './finding.js';
-import type { Settings } from './settings.js';
-import type { AgentRequestOf } from '../../client/messages.js';
+import { agentAddress, explainFolder, isAwaited } from '../../../sdk/typescript/src/agent-address.ts';
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.ts';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { DstackError } from '../../../sdk/typescript/src/dstack-error.ts';
+import { kmsRootIn } from '../../attestation/event-log/kms-root.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { keySource } from '../agent-client/describe.ts';
+import { shellWord } from '../shell-word.ts';
+import { codeOf, failure, type Finding } from './finding.ts';
+import type { Settings } from './settings.ts';
+import type { AgentRequestOf } from '../../client/messages.ts';
 
 export interface AgentState {
   readonly finding: Finding;

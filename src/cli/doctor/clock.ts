@@ -1,5 +1,5 @@
-import { isoTime } from '../../attestation/verdict/claims.js';
-import { codeOf, type Finding, notChecked } from './finding.js';
+import { isoTime } from '../../attestation/verdict/claims.ts';
+import { codeOf, type Finding, notChecked } from './finding.ts';
 
 /** Seconds of difference that are worth a warning. */
 const NOTICEABLE = 60;

@@ -1,14 +1,14 @@
 import { existsSync, statSync } from 'node:fs';
-import { INSTALL_PROVIDER } from '../../attestation/dcap/missing-chain.js';
-import { isCertificateRefused, UnwantedStatus } from '../../http/client/failures.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { stateOf } from '../../lib/x509/ending.js';
-import { dateText } from '../collateral/describe.js';
-import { shellWord } from '../shell-word.js';
-import { isNotYetValid } from './clock.js';
-import { codeOf, failure, type Finding, notChecked } from './finding.js';
-import type { Judged, JudgingContext } from './verifier.js';
+import { INSTALL_PROVIDER } from '../../attestation/dcap/missing-chain.ts';
+import { isCertificateRefused, UnwantedStatus } from '../../http/client/failures.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { stateOf } from '../../lib/x509/ending.ts';
+import { dateText } from '../collateral/describe.ts';
+import { shellWord } from '../shell-word.ts';
+import { isNotYetValid } from './clock.ts';
+import { codeOf, failure, type Finding, notChecked } from './finding.ts';
+import type { Judged, JudgingContext } from './verifier.ts';
 
 /** True for a failure that says nothing about the evidence itself. */
 export function isOfCollateral(error: unknown): boolean {

@@ -1,19 +1,19 @@
-import type { CommandIo } from '../command-io.js';
-import type { CommandResult } from '../command-result.js';
-import { replaceUserFile } from '../replace-file.js';
-import { table } from '../table.js';
-import { newChallenge } from '../../attestation/verdict/challenge.js';
-import { tryAgent } from './agent.js';
-import { isNotYetValid, Witnesses } from './clock.js';
-import { collateralFinding } from './collateral.js';
-import { makeEvidence } from './evidence-source.js';
-import { tryEvidence } from './evidence.js';
-import { type Finding, notChecked, type Subject, withoutCredentials } from './finding.js';
-import { tryIdentity } from './identity.js';
-import { tryKms } from './kms.js';
-import { reportText } from './report.js';
-import { type DoctorOptions, type Environment, readSettings } from './settings.js';
-import { Verifier } from './verifier.js';
+import type { CommandIo } from '../command-io.ts';
+import type { CommandResult } from '../command-result.ts';
+import { replaceUserFile } from '../replace-file.ts';
+import { table } from '../table.ts';
+import { newChallenge } from '../../attestation/verdict/challenge.ts';
+import { tryAgent } from './agent.ts';
+import { isNotYetValid, Witnesses } from './clock.ts';
+import { collateralFinding } from './collateral.ts';
+import { makeEvidence } from './evidence-source.ts';
+import { tryEvidence } from './evidence.ts';
+import { type Finding, notChecked, type Subject, withoutCredentials } from './finding.ts';
+import { tryIdentity } from './identity.ts';
+import { tryKms } from './kms.ts';
+import { reportText } from './report.ts';
+import { type DoctorOptions, type Environment, readSettings } from './settings.ts';
+import { Verifier } from './verifier.ts';
 
 export interface Surroundings {
   readonly io: CommandIo;

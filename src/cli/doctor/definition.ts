@@ -1,7 +1,7 @@
 import { Command, Option } from 'commander';
-import { addCollateralServices } from '../shared-options.js';
-import { endpointOption, several } from '../option-values.js';
-import type { DoctorOptions } from './settings.js';
+import { addCollateralServices } from '../shared-options.ts';
+import { endpointOption, several } from '../option-values.ts';
+import type { DoctorOptions } from './settings.ts';
 
 const MORE_HELP = `
 What no option names is taken from \`dstack dev\` in its shell, and else from the agent's configuration.
@@ -31,7 +31,7 @@ export function doctorCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
     .action(async (options: DoctorOptions & { readonly json: boolean }) => {
-      const [{ runCommand }, { runDoctor }] = await Promise.all([import('../run-command.js'), import('./command.js')]);
+      const [{ runCommand }, { runDoctor }] = await Promise.all([import('../run-command.ts'), import('./command.ts')]);
       await runCommand(options.json, (io) => runDoctor(options, { io, environment: process.env }));
       // A device or service that outlasted its time limit must not keep the process.
       process.stdout.write('', () => process.exit());

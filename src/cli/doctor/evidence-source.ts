@@ -1,20 +1,20 @@
 import { constants } from 'node:os';
-import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { choosePlatform } from '../../app/agent/choose-platform.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
-import { answersTo } from '../../attestation/verdict/challenge.js';
-import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
-import { paddedReportData } from '../../lib/crypto/report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { EvidenceSourceError, NoBootLog } from '../../lib/errors/evidence-source-error.js';
-import { NO_SYS_CONFIG } from '../../client/sys-config.js';
-import type { AgentState } from './agent.js';
-import { codeOf, failure, type Finding, notChecked, within } from './finding.js';
-import type { Environment, Settings } from './settings.js';
-import type { AgentRequestOf } from '../../client/messages.js';
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.ts';
+import { choosePlatform } from '../../app/agent/choose-platform.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.ts';
+import { answersTo } from '../../attestation/verdict/challenge.ts';
+import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.ts';
+import { paddedReportData } from '../../lib/crypto/report-data.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { EvidenceSourceError, NoBootLog } from '../../lib/errors/evidence-source-error.ts';
+import { NO_SYS_CONFIG } from '../../client/sys-config.ts';
+import type { AgentState } from './agent.ts';
+import { codeOf, failure, type Finding, notChecked, within } from './finding.ts';
+import type { Environment, Settings } from './settings.ts';
+import type { AgentRequestOf } from '../../client/messages.ts';
 
 const { EACCES, EPERM, EBUSY, EIO } = constants.errno;
 

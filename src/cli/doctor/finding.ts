@@ -1,8 +1,8 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { DstackError as ClientError } from '../../../sdk/typescript/src/index.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { TrialStatus } from '../kms/check/trial.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { DstackError as ClientError } from '../../../sdk/typescript/src/index.ts';
+import { DstackError, messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { TrialStatus } from '../kms/check/trial.ts';
 
 export type Subject = 'configuration' | 'devices' | 'agent' | 'evidence' | 'collateral' | 'clock' | 'KMS' | 'identity';
 

@@ -1,7 +1,7 @@
-import { askIdentity, isRefusal } from '../agent-client/ask-identity.js';
-import type { AgentState } from './agent.js';
-import { failure, type Finding, notChecked } from './finding.js';
-import type { Settings } from './settings.js';
+import { askIdentity, isRefusal } from '../agent-client/ask-identity.ts';
+import type { AgentState } from './agent.ts';
+import { failure, type Finding, notChecked } from './finding.ts';
+import type { Settings } from './settings.ts';
 
 /** Checks that the agent has an SVID, and renews it. */
 export async function tryIdentity({ client }: AgentState, { endpoint }: Settings, timeoutMs: number): Promise<Finding> {

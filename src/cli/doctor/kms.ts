@@ -1,27 +1,27 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { tryRead } from '../../lib/errors/format-error.js';
-import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import { evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.js';
-import { prpcUrl } from '../../client/provision.js';
-import { requestOver } from '../../http/client/unpooled.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { tryRead } from '../../lib/errors/format-error.ts';
+import { KmsClientError } from '../../lib/errors/kms-client-error.ts';
+import { evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.ts';
+import { prpcUrl } from '../../client/provision.ts';
+import { requestOver } from '../../http/client/unpooled.ts';
 import {
   checkKmsUsage,
   checkRootPin,
   onlyRoot,
   refuseTemporaryCa,
   successorOfPin,
-} from '../../client/kms-server-trust.js';
-import { raTlsConnect } from '../../client/ra-tls-connect.js';
-import { destinationOf } from '../../http/client/transport.js';
-import { PATIENCE_MS } from '../kms/check/trial.js';
-import { SPEAKS_NO_TLS, speaksNoTls } from '../no-tls.js';
-import { isOfCollateral } from './collateral.js';
-import { codeOf, failure, type Finding, notChecked } from './finding.js';
-import type { Judged, JudgingContext } from './verifier.js';
-import type { KmsMethod, ResponseOf } from '../../client/messages.js';
+} from '../../client/kms-server-trust.ts';
+import { raTlsConnect } from '../../client/ra-tls-connect.ts';
+import { destinationOf } from '../../http/client/transport.ts';
+import { PATIENCE_MS } from '../kms/check/trial.ts';
+import { SPEAKS_NO_TLS, speaksNoTls } from '../no-tls.ts';
+import { isOfCollateral } from './collateral.ts';
+import { codeOf, failure, type Finding, notChecked } from './finding.ts';
+import type { Judged, JudgingContext } from './verifier.ts';
+import type { KmsMethod, ResponseOf } from '../../client/messages.ts';
 
 const MAX_ANSWER = 1024 * 1024;
 const MAX_REASON = 300;

@@ -1,16 +1,16 @@
 import { release } from 'node:os';
-import type { Attestation, PlatformEvidence } from '../../attestation/evidence/attestation.js';
-import { recordingJson } from '../../attestation/recording.js';
-import { isoTime } from '../../attestation/verdict/claims.js';
-import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { tryRead } from '../../lib/errors/format-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { buildVersion } from '../../lib/files/build-version.js';
-import type { Answer } from '../collateral/record.js';
-import type { Finding } from './finding.js';
+import type { Attestation, PlatformEvidence } from '../../attestation/evidence/attestation.ts';
+import { recordingJson } from '../../attestation/recording.ts';
+import { isoTime } from '../../attestation/verdict/claims.ts';
+import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { tryRead } from '../../lib/errors/format-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { buildVersion } from '../../lib/files/build-version.ts';
+import type { Answer } from '../collateral/record.ts';
+import type { Finding } from './finding.ts';
 
 export interface ReportContent {
   readonly findings: readonly Finding[];

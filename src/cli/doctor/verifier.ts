@@ -1,24 +1,24 @@
-import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, isOfKeyService } from '../../attestation/certificate-fetcher.js';
-import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
-import type { PckChainRequest } from '../../attestation/collateral.js';
-import { isChainOf } from '../../attestation/dcap/missing-chain.js';
-import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
-import { recordingJson } from '../../attestation/recording.js';
-import type { Sources } from '../../attestation/sources.js';
-import { type Inspection, inspectEvidence, type InspectOptions } from '../../attestation/verdict/inspect.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { HttpClient, type HttpResponse } from '../../http/client/client.js';
-import type { Ending } from '../../lib/x509/ending.js';
-import { endingsIn, intelEnding } from '../../verifier/collateral/published-endings.js';
-import { contentsOfText } from '../collateral/contents.js';
-import type { Answer } from '../collateral/record.js';
-import type { CommandIo } from '../command-io.js';
-import { acceptUnderAny, createOnlineSources } from '../online-sources.js';
-import { sourcesOf } from '../collateral/sources.js';
-import type { Witnesses } from './clock.js';
-import { codeOf, type Finding, within } from './finding.js';
-import type { Settings } from './settings.js';
+import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, isOfKeyService } from '../../attestation/certificate-fetcher.ts';
+import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.ts';
+import type { PckChainRequest } from '../../attestation/collateral.ts';
+import { isChainOf } from '../../attestation/dcap/missing-chain.ts';
+import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.ts';
+import { recordingJson } from '../../attestation/recording.ts';
+import type { Sources } from '../../attestation/sources.ts';
+import { type Inspection, inspectEvidence, type InspectOptions } from '../../attestation/verdict/inspect.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { HttpClient, type HttpResponse } from '../../http/client/client.ts';
+import type { Ending } from '../../lib/x509/ending.ts';
+import { endingsIn, intelEnding } from '../../verifier/collateral/published-endings.ts';
+import { contentsOfText } from '../collateral/contents.ts';
+import type { Answer } from '../collateral/record.ts';
+import type { CommandIo } from '../command-io.ts';
+import { acceptUnderAny, createOnlineSources } from '../online-sources.ts';
+import { sourcesOf } from '../collateral/sources.ts';
+import type { Witnesses } from './clock.ts';
+import { codeOf, type Finding, within } from './finding.ts';
+import type { Settings } from './settings.ts';
 
 /** The result of verifying one machine's evidence. */
 export interface Judged {

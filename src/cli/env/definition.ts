@@ -1,6 +1,6 @@
 import { Command } from 'commander';
-import { hexArgument } from '../option-values.js';
-import type { SealOptions } from './seal.js';
+import { hexArgument } from '../option-values.ts';
+import type { SealOptions } from './seal.ts';
 
 const MORE_HELP = `
 The public key must be signed by the KMS that the compose file pins. Anybody can seal to it, so
@@ -20,7 +20,7 @@ export function envCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
     .action(async (file: string, options: SealOptions & { readonly json: boolean }) => {
-      const [{ sealFile }, { runCommand }] = await Promise.all([import('./seal.js'), import('../run-command.js')]);
+      const [{ sealFile }, { runCommand }] = await Promise.all([import('./seal.ts'), import('../run-command.ts')]);
       await runCommand(options.json, (io) => sealFile(file, options, io));
     });
   return new Command('env').description('secrets for an application').addCommand(seal);

@@ -1,10 +1,10 @@
-import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { variablesIn } from '../shared/compose/template.js';
-import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../shared/compose/tree.js';
-import { composeInside } from '../shared/compose/docker-compose.js';
-import { listed } from '../shared/compose/warnings/application.js';
-import { RECREATES } from '../shared/compose/warnings/configs.js';
+import type { Variables } from '../../lib/crypto/sealed-env/variables.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import { variablesIn } from '../shared/compose/template.ts';
+import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../shared/compose/tree.ts';
+import { composeInside } from '../shared/compose/docker-compose.ts';
+import { listed } from '../shared/compose/warnings/application.ts';
+import { RECREATES } from '../shared/compose/warnings/configs.ts';
 
 /** The variable that the manual suggests for this. */
 const VERSION = 'SECRETS_VERSION';

@@ -1,5 +1,5 @@
-import type { DotenvEntry } from '../../lib/encoding/dotenv.js';
-import { Groups, listed } from '../shared/compose/warnings/application.js';
+import type { DotenvEntry } from '../../lib/encoding/dotenv.ts';
+import { Groups, listed } from '../shared/compose/warnings/application.ts';
 
 // Nobody can look at a sealed value, so `env seal` says beforehand where one may not be what was meant. A warning names
 // variables and never quotes a value.

@@ -1,23 +1,23 @@
 // `dstack fleet apply`. The planner decides its steps.
-import { kmsUrlsOf } from '../shared/fleet-file/cloud-file.js';
-import { reportedLeakFile } from '../shared/fleet-folder/paths.js';
-import { recordsOf } from '../shared/fleet-folder/records.js';
-import { newestServed, trustedRoots } from '../shared/fleet-folder/roots.js';
-import { abandonedRequests } from './apps/requests.js';
-import { continueRevocations } from './apps/revoke.js';
-import { about, type Code, finding, PersonMustAct, REPEAT, stoppedAt } from './finding.js';
-import { readMachines } from './folder/machines.js';
-import { judge } from './judge/judge.js';
-import { pinFindings } from './judge/pins.js';
-import { unrecordedLeakWarning } from './leak/leak-advice.js';
-import { AFTER_LEAK, isReplacingRoot } from './leak/open-leak.js';
-import { updateAdminAddresses } from './machines/adoption.js';
-import { converge } from './planner/converge.js';
-import { RULES } from './planner/rules.js';
-import { continueReplacement, openRootRequest } from './root-requests.js';
-import { type Run, warn } from './run.js';
-import { whatWasNotChecked } from './state/demand.js';
-import { adoptRoots } from './state/trusted-roots.js';
+import { kmsUrlsOf } from '../shared/fleet-file/cloud-file.ts';
+import { reportedLeakFile } from '../shared/fleet-folder/paths.ts';
+import { recordsOf } from '../shared/fleet-folder/records.ts';
+import { newestServed, trustedRoots } from '../shared/fleet-folder/roots.ts';
+import { abandonedRequests } from './apps/requests.ts';
+import { continueRevocations } from './apps/revoke.ts';
+import { about, type Code, finding, PersonMustAct, REPEAT, stoppedAt } from './finding.ts';
+import { readMachines } from './folder/machines.ts';
+import { judge } from './judge/judge.ts';
+import { pinFindings } from './judge/pins.ts';
+import { unrecordedLeakWarning } from './leak/leak-advice.ts';
+import { AFTER_LEAK, isReplacingRoot } from './leak/open-leak.ts';
+import { updateAdminAddresses } from './machines/adoption.ts';
+import { converge } from './planner/converge.ts';
+import { RULES } from './planner/rules.ts';
+import { continueReplacement, openRootRequest } from './root-requests.ts';
+import { type Run, warn } from './run.ts';
+import { whatWasNotChecked } from './state/demand.ts';
+import { adoptRoots } from './state/trusted-roots.ts';
 
 /** A request for a root waits for none of these. */
 const SIDE_ISSUES: readonly Code[] = ['NOT_DELETED', 'ALLOW_VERSIONS', 'NOTE'];

@@ -1,19 +1,19 @@
 // Looks up, once, what fleet.toml need not state: the number of its project, and the CAs of its providers.
 import { X509Certificate } from 'node:crypto';
 import { type DetailedPeerCertificate, getCACertificates } from 'node:tls';
-import { openTls } from '../../http/client/open-connection.js';
-import { defaultRoute } from '../../http/client/route.js';
-import { destinationOf } from '../../http/client/transport.js';
-import { valueAt } from '../../lib/config/merge.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { type FleetFile, readFleetDocument, readFleetFile } from '../shared/fleet-file/fleet-file.js';
-import { providersWithoutPins } from '../shared/fleet-file/provider-pins.js';
-import { pinFile, savePin, saveProjectNumber } from '../shared/fleet-folder/cloud.js';
-import { locateFleetFile } from '../shared/fleet-folder/named-files.js';
-import { readMachines } from './folder/machines.js';
-import { askProjectNumber } from './machines/gcp/project.js';
-import { refused, type Run } from './run.js';
+import { openTls } from '../../http/client/open-connection.ts';
+import { defaultRoute } from '../../http/client/route.ts';
+import { destinationOf } from '../../http/client/transport.ts';
+import { valueAt } from '../../lib/config/merge.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { type FleetFile, readFleetDocument, readFleetFile } from '../shared/fleet-file/fleet-file.ts';
+import { providersWithoutPins } from '../shared/fleet-file/provider-pins.ts';
+import { pinFile, savePin, saveProjectNumber } from '../shared/fleet-folder/cloud.ts';
+import { locateFleetFile } from '../shared/fleet-folder/named-files.ts';
+import { readMachines } from './folder/machines.ts';
+import { askProjectNumber } from './machines/gcp/project.ts';
+import { refused, type Run } from './run.ts';
 
 const MAX_PINS = 16;
 const CONNECT_MS = 20_000;

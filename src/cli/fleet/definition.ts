@@ -1,11 +1,11 @@
 // The options and help texts of `dstack fleet`. The code of a command is loaded only when that command runs.
 import { Command, Option } from 'commander';
-import type { AskFolder } from '../chain/explain.js';
-import { addNewKeysOptions, freshDiskOption } from '../shared-options.js';
-import { epochArgument, oneHexArgument, several } from '../option-values.js';
-import type { AskFleet } from '../policy/confirmation.js';
-import type { RotateOptions } from './commands.js';
-import type { RecoverOptions } from './backup/recover.js';
+import type { AskFolder } from '../chain/explain.ts';
+import { addNewKeysOptions, freshDiskOption } from '../shared-options.ts';
+import { epochArgument, oneHexArgument, several } from '../option-values.ts';
+import type { AskFleet } from '../policy/confirmation.ts';
+import type { RotateOptions } from './commands.ts';
+import type { RecoverOptions } from './backup/recover.ts';
 
 const EXIT_STATUS =
   'Exit status: 0 done, 1 a problem, 2 used wrongly, 3 no answer, 4 you must act and then repeat the command.';
@@ -13,10 +13,10 @@ const EXIT_STATUS_OF_REPORT =
   'Exit status: 0 nothing is wrong or unchecked, 1 a problem, 2 used wrongly, 3 something could not be checked.';
 
 export const askFleet: AskFleet = async (file, place) =>
-  (await import('./policy/replicas-behind.js')).replicasBehind(file, place);
+  (await import('./policy/replicas-behind.ts')).replicasBehind(file, place);
 
 export const askFolder: AskFolder = async (file, plan) =>
-  (await import('./policy/call-accounts.js')).accountantOf(file, plan);
+  (await import('./policy/call-accounts.ts')).accountantOf(file, plan);
 
 export function fleetCommand(): Command {
   const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')
@@ -74,8 +74,8 @@ function recoverCommand(): Command {
     .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 4 more shares are needed.')
     .action(async (backup: string, options: RecoverOptions & { json: boolean }) => {
       const [{ recover }, { runCommand }] = await Promise.all([
-        import('./backup/recover.js'),
-        import('../run-command.js'),
+        import('./backup/recover.ts'),
+        import('../run-command.ts'),
       ]);
       await runCommand(options.json, (io) => recover(backup, options, io));
     });
@@ -99,7 +99,7 @@ function subcommand(name: 'status' | 'apply' | 'allow' | 'revoke' | 'backup' | '
     .addHelpText('after', `\n${name === 'status' ? EXIT_STATUS_OF_REPORT : EXIT_STATUS}`)
     .action(async function (this: Command) {
       const options = this.opts<RotateOptions & { json: boolean }>();
-      const [commands, { runCommand }] = await Promise.all([import('./commands.js'), import('../run-command.js')]);
+      const [commands, { runCommand }] = await Promise.all([import('./commands.ts'), import('../run-command.ts')]);
       await runCommand(options.json, (io) =>
         commands[`${name}Fleet`](options, (line) => io[options.json ? 'err' : 'out'](line), this.args),
       );

@@ -1,6 +1,6 @@
 // The vocabulary of the fleet commands. docs/reference/fleet-findings.md explains each code and remedy.
-import { CommandError } from '../../lib/errors/command-error.js';
-import { withRemedies } from '../remedies.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { withRemedies } from '../remedies.ts';
 
 /**
  * The facts about a fleet, in the order in which they must be corrected. A fact with no finding is verified. The last four

@@ -1,13 +1,13 @@
 // The requests for a new root that `dstack fleet apply` continues. It goes on with an activation only if a change has it already.
-import { recordsOf } from '../shared/fleet-folder/records.js';
-import { trustedRoots } from '../shared/fleet-folder/roots.js';
-import { readChanges } from './folder/changes.js';
-import { rotateAfterLeak } from './leak/rotate-leaked.js';
-import { isOnChain } from './policy/by-hand.js';
-import { isOpen } from './policy/chain-fates.js';
-import { demandCheckablePolicy } from './rotation/checkable-policy.js';
-import { rotateRoot } from './rotation/rotate-root.js';
-import type { Run } from './run.js';
+import { recordsOf } from '../shared/fleet-folder/records.ts';
+import { trustedRoots } from '../shared/fleet-folder/roots.ts';
+import { readChanges } from './folder/changes.ts';
+import { rotateAfterLeak } from './leak/rotate-leaked.ts';
+import { isOnChain } from './policy/by-hand.ts';
+import { isOpen } from './policy/chain-fates.ts';
+import { demandCheckablePolicy } from './rotation/checkable-policy.ts';
+import { rotateRoot } from './rotation/rotate-root.ts';
+import type { Run } from './run.ts';
 
 type Continuation = () => Promise<readonly string[]>;
 

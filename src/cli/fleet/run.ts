@@ -1,9 +1,9 @@
 // One run of a fleet command. It keeps no journal: each step is chosen from the state that it finds.
 import { setTimeout as delay } from 'node:timers/promises';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { NewKeysOptions } from '../shared-options.js';
-import type { Finding } from './finding.js';
-import type { FleetFile } from '../shared/fleet-file/fleet-file.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { NewKeysOptions } from '../shared-options.ts';
+import type { Finding } from './finding.ts';
+import type { FleetFile } from '../shared/fleet-file/fleet-file.ts';
 
 export interface Run {
   readonly fleet: FleetFile;

@@ -1,26 +1,26 @@
 // `dstack fleet status`. Each finding concerns one fact, which is a group of codes such as 'identity' or 'roots' (see
 // finding.ts).
-import type { CommandResult } from '../command-result.js';
-import { table } from '../table.js';
-import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.js';
-import { about, factOf, type Finding, finding, linesOf, sentencesOf } from './finding.js';
-import { appFindings, undeployedFindings, type VersionRow, versionRows } from './apps/report.js';
-import { versionName } from './apps/version-name.js';
-import { platformFindings } from './planner/look-ahead.js';
-import { judge } from './judge/judge.js';
-import { isFolderBehindPolicy } from './judge/policy.js';
-import { withoutEffects } from './judge/effects.js';
-import { unrecordedLeakWarning } from './leak/leak-advice.js';
-import { withPastLeaks } from './leak/leaked-apps.js';
-import { isReplacingRoot } from './leak/open-leak.js';
-import { publishedKeyFindings } from './leak/published-keys.js';
-import { chainFindings } from './policy/chain-findings.js';
-import { unknownEntries } from './policy/unknown-entries.js';
-import { observe, type Picture, withDetails } from './state/picture.js';
-import { problemLines } from './judge/problem-lines.js';
-import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './state/replicas.js';
-import type { Run } from './run.js';
-import { logGaps } from './logs/saved-logs.js';
+import type { CommandResult } from '../command-result.ts';
+import { table } from '../table.ts';
+import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.ts';
+import { about, factOf, type Finding, finding, linesOf, sentencesOf } from './finding.ts';
+import { appFindings, undeployedFindings, type VersionRow, versionRows } from './apps/report.ts';
+import { versionName } from './apps/version-name.ts';
+import { platformFindings } from './planner/look-ahead.ts';
+import { judge } from './judge/judge.ts';
+import { isFolderBehindPolicy } from './judge/policy.ts';
+import { withoutEffects } from './judge/effects.ts';
+import { unrecordedLeakWarning } from './leak/leak-advice.ts';
+import { withPastLeaks } from './leak/leaked-apps.ts';
+import { isReplacingRoot } from './leak/open-leak.ts';
+import { publishedKeyFindings } from './leak/published-keys.ts';
+import { chainFindings } from './policy/chain-findings.ts';
+import { unknownEntries } from './policy/unknown-entries.ts';
+import { observe, type Picture, withDetails } from './state/picture.ts';
+import { problemLines } from './judge/problem-lines.ts';
+import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './state/replicas.ts';
+import type { Run } from './run.ts';
+import { logGaps } from './logs/saved-logs.ts';
 
 /** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {

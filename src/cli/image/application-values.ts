@@ -1,8 +1,8 @@
-import type { TdxRegisters } from '../../attestation/launch/tdx-registers.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { BootVariant } from './boot-variants.js';
-import { type Launch, launchEvents, type PredictedEvent, RANDOM_INSTANCE } from './launch-events.js';
-import { snpSystem, type SystemMeasurements, tdxSystem } from './system-measurements.js';
+import type { TdxRegisters } from '../../attestation/launch/tdx-registers.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { BootVariant } from './boot-variants.ts';
+import { type Launch, launchEvents, type PredictedEvent, RANDOM_INSTANCE } from './launch-events.ts';
+import { snpSystem, type SystemMeasurements, tdxSystem } from './system-measurements.ts';
 
 export interface TdxValues {
   /** While an application asks for its keys. */

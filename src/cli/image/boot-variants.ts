@@ -1,6 +1,6 @@
 // A TDX guest's measurements depend on its files, its release and its host (notes/image-measurement.md section 7).
-import type { Launch } from './launch-events.js';
-import { isSince067, type Release, release } from './release.js';
+import type { Launch } from './launch-events.ts';
+import { isSince067, type Release, release } from './release.ts';
 
 /** 0 for an empty MRCONFIGID. */
 export type ConfigIdVersion = 0 | 1 | 2 | 3;

@@ -1,11 +1,11 @@
-import { measuredName, providerOfCompose } from '../../attestation/key-providers.js';
-import { eventLogVersion, gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { readJson, reportRepeats } from '../../lib/encoding/json.js';
-import { decodeExactText } from '../../lib/encoding/text.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readNamed } from '../run-command.js';
+import { measuredName, providerOfCompose } from '../../attestation/key-providers.ts';
+import { eventLogVersion, gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { readJson, reportRepeats } from '../../lib/encoding/json.ts';
+import { decodeExactText } from '../../lib/encoding/text.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readNamed } from '../run-command.ts';
 
 /** These values of a compose file enter its machine's measurements (notes/guest-agent.md section 3.2). */
 export interface MeasuredCompose {

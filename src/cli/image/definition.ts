@@ -1,6 +1,6 @@
 import { Command, Option } from 'commander';
-import type { MeasureOptions } from './measure.js';
-import { printOnTerminal } from '../terminal-io.js';
+import type { MeasureOptions } from './measure.ts';
+import { printOnTerminal } from '../terminal-io.ts';
 
 const MORE_HELP = `
 With --compose, it also prints the values of a policy: compose_hash, app_id, mr_system and
@@ -64,8 +64,8 @@ export function imageCommand(): Command {
     .addHelpText('after', MORE_HELP)
     .action(async (folder: string, { json, ...options }: MeasureOptions & { readonly json: boolean }) => {
       const [{ measureImage }, { withProgress }] = await Promise.all([
-        import('./measure.js'),
-        import('../progress.js'),
+        import('./measure.ts'),
+        import('../progress.ts'),
       ]);
       await printOnTerminal(json, () => withProgress('Measuring the image', () => measureImage(folder, options)));
     });

@@ -1,7 +1,7 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { basename } from 'node:path';
-import { ByteSource } from '../../attestation/launch/image-files/byte-source.js';
-import { FileError } from '../../lib/files/read-file.js';
+import { ByteSource } from '../../attestation/launch/image-files/byte-source.ts';
+import { FileError } from '../../lib/files/read-file.ts';
 
 /**
  * Lets `work` read the parts that it needs of a large regular file.

@@ -1,10 +1,10 @@
 import { createReadStream } from 'node:fs';
-import { EnclaveImageReader, type EnclaveRegisters } from '../../attestation/launch/enclave-image.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
+import { EnclaveImageReader, type EnclaveRegisters } from '../../attestation/launch/enclave-image.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
 
 /** `dstack get-keys --show-mrs`: what to register for the image of a Nitro Enclave (notes/image-measurement.md section 6). */
 export async function measureEnclave(path: string): Promise<CommandResult> {

@@ -2,15 +2,15 @@
 // checksums of the whole image, but of the listed files only the documents.
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { gcpUkiDigest } from '../../attestation/launch/gcp-kernel.js';
-import { isListed } from '../../attestation/launch/published-document.js';
-import { notVerifiable } from '../../attestation/launch/refusals.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { CHECKSUM_FILE, ImageFolder } from '../../verifier/images/image-folder.js';
-import { readNamed } from '../run-command.js';
+import { gcpUkiDigest } from '../../attestation/launch/gcp-kernel.ts';
+import { isListed } from '../../attestation/launch/published-document.ts';
+import { notVerifiable } from '../../attestation/launch/refusals.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { CHECKSUM_FILE, ImageFolder } from '../../verifier/images/image-folder.ts';
+import { readNamed } from '../run-command.ts';
 
 const DISK_FILE = 'disk.raw';
 const DIGEST_FILE = 'auth_hash.txt';

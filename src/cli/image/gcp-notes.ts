@@ -1,6 +1,6 @@
 // What a reader must know about the registers of a GCP disk.
-import { type GcpDisk, nameFiles } from '../../attestation/launch/image-files/gcp-disk.js';
-import { NEWEST_TESTED_STUB, STUB_SINCE } from '../../attestation/launch/image-files/systemd-stub.js';
+import { type GcpDisk, nameFiles } from '../../attestation/launch/image-files/gcp-disk.ts';
+import { NEWEST_TESTED_STUB, STUB_SINCE } from '../../attestation/launch/image-files/systemd-stub.ts';
 
 export function gcpNotes({ stubVersion, sections, otherFiles }: GcpDisk): readonly string[] {
   const notes: string[] = [];

@@ -1,10 +1,10 @@
-import { type BootEventName, isBootEvent } from '../../attestation/event-log/boot-event-names.js';
-import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
-import { appEpochPayload } from '../../attestation/evidence/app-epoch.js';
-import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { MeasuredCompose } from './compose-file.js';
+import { type BootEventName, isBootEvent } from '../../attestation/event-log/boot-event-names.ts';
+import { KEY_PROVIDERS } from '../../attestation/key-providers.ts';
+import { appEpochPayload } from '../../attestation/evidence/app-epoch.ts';
+import type { RuntimeEvent } from '../../attestation/evidence/attestation.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { MeasuredCompose } from './compose-file.ts';
 
 /** An application on an OS image, as its machine measures it. */
 export interface Launch {

@@ -1,13 +1,13 @@
 // Checks what the operator says about an application's boot, and predicts its values for a policy.
-import { isKnownProvider, providerMeasuredAs } from '../../attestation/key-providers.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readNamed } from '../run-command.js';
-import { applicationValues, type ApplicationValues, type Launches } from './application-values.js';
-import { bootVariants, type ConfigIdVersion, type StatedBoot } from './boot-variants.js';
-import type { MeasuredCompose } from './compose-file.js';
-import type { Launch } from './launch-events.js';
-import { isBefore067, isSince067, type Release, untestedText } from './release.js';
+import { isKnownProvider, providerMeasuredAs } from '../../attestation/key-providers.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readNamed } from '../run-command.ts';
+import { applicationValues, type ApplicationValues, type Launches } from './application-values.ts';
+import { bootVariants, type ConfigIdVersion, type StatedBoot } from './boot-variants.ts';
+import type { MeasuredCompose } from './compose-file.ts';
+import type { Launch } from './launch-events.ts';
+import { isBefore067, isSince067, type Release, untestedText } from './release.ts';
 
 export interface LaunchOptions {
   /** Hex; by default the beginning of the compose hash. */

@@ -1,8 +1,8 @@
 // Places an OS image among upstream's releases. Each release may change what a boot measures, so nothing that holds for
 // the tested one is assumed of a later one.
-import { shortQuote } from '../../lib/encoding/printable.js';
-import { TESTED_UPSTREAM_TAG } from '../../lib/tested-upstream.js';
-import type { ImageRelease } from '../../verifier/images/image-folder.js';
+import { shortQuote } from '../../lib/encoding/printable.ts';
+import { TESTED_UPSTREAM_TAG } from '../../lib/tested-upstream.ts';
+import type { ImageRelease } from '../../verifier/images/image-folder.ts';
 
 export interface Release extends ImageRelease {
   /** As `release` gives it; null if the image names no version. */

@@ -3,13 +3,13 @@ import {
   snpMeasurements,
   tdxMeasurements,
   type TdxReportMeasurements,
-} from '../../attestation/evidence/measurements.js';
-import { configDigestV2 } from '../../attestation/launch/config-id.js';
-import type { TdxRegisters } from '../../attestation/launch/tdx-registers.js';
-import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { ConfigIdVersion } from './boot-variants.js';
-import type { Launch, PredictedEvent } from './launch-events.js';
+} from '../../attestation/evidence/measurements.ts';
+import { configDigestV2 } from '../../attestation/launch/config-id.ts';
+import type { TdxRegisters } from '../../attestation/launch/tdx-registers.ts';
+import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { ConfigIdVersion } from './boot-variants.ts';
+import type { Launch, PredictedEvent } from './launch-events.ts';
 
 /** Values of a policy, 32 bytes each in hex; null for what cannot be known before the machine runs. */
 export interface SystemMeasurements {

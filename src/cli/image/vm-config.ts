@@ -1,12 +1,12 @@
-import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
-import { launchFeatures } from '../../attestation/launch/snp-launch.js';
-import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
-import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
-import { readEnum } from '../../lib/encoding/enum.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { readNamed } from '../run-command.js';
+import { vmConfigFields } from '../../attestation/evidence/vm-config.ts';
+import { launchFeatures } from '../../attestation/launch/snp-launch.ts';
+import { parseBoundedJson } from '../../lib/encoding/json-limits.ts';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.ts';
+import { readEnum } from '../../lib/encoding/enum.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { readNamed } from '../run-command.ts';
 
 /** The options that describe the machine. Each overrides its field in the file `vmConfig`. */
 export interface MachineOptions {

@@ -1,12 +1,12 @@
 // What the agents of a machine give out, and which services get it.
 import { posix } from 'node:path';
-import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { AGENT_SERVICE, HOST_SHARED, MAIN_VOLUME } from '../shared/compose/agent-service.js';
-import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import { type Mount, mountsOf } from '../shared/compose/short-forms.js';
-import type { Table } from '../shared/compose/tree.js';
-import { mountsImageSocket } from '../shared/compose/warnings/agent-service.js';
-import { onMachine } from '../shared/compose/warnings/paths.js';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { AGENT_SERVICE, HOST_SHARED, MAIN_VOLUME } from '../shared/compose/agent-service.ts';
+import type { ComposeSource } from '../shared/compose/docker-compose.ts';
+import { type Mount, mountsOf } from '../shared/compose/short-forms.ts';
+import type { Table } from '../shared/compose/tree.ts';
+import { mountsImageSocket } from '../shared/compose/warnings/agent-service.ts';
+import { onMachine } from '../shared/compose/warnings/paths.ts';
 
 export interface Right {
   readonly kind: 'main socket' | 'restricted socket' | 'folder of PEM files' | 'token';

@@ -1,11 +1,11 @@
 // Mistakes with which the agents of a machine would not start, or would obey the host. Each costs a new version to mend.
-import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
-import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
-import { mergeDocuments } from '../../lib/config/merge.js';
-import { parseConfigText } from '../../lib/config/load-file.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
+import { agentWeakChoices } from '../../guest-agent/config/weak-choices.ts';
+import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { mergeDocuments } from '../../lib/config/merge.ts';
+import { parseConfigText } from '../../lib/config/load-file.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
 import {
   AGENT_PORT,
   AGENT_SERVICE,
@@ -13,17 +13,17 @@ import {
   agentService,
   HOST_SHARED,
   IMAGE_SOCKET,
-} from '../shared/compose/agent-service.js';
-import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import { mountsOf, publishesTcp } from '../shared/compose/short-forms.js';
-import { hasVariable, withDefaults } from '../shared/compose/template.js';
-import { assignmentsOf, listOf, shortOr, type Table, tableOf } from '../shared/compose/tree.js';
-import { listed } from '../shared/compose/warnings/application.js';
-import { isPinned } from '../shared/compose/warnings/images.js';
-import { onMachine } from '../shared/compose/warnings/paths.js';
-import type { CommandResult } from '../command-result.js';
-import { type Holders, holdersOf } from './agent-rights.js';
-import { volumeFaults } from './agent-volumes.js';
+} from '../shared/compose/agent-service.ts';
+import type { ComposeSource } from '../shared/compose/docker-compose.ts';
+import { mountsOf, publishesTcp } from '../shared/compose/short-forms.ts';
+import { hasVariable, withDefaults } from '../shared/compose/template.ts';
+import { assignmentsOf, listOf, shortOr, type Table, tableOf } from '../shared/compose/tree.ts';
+import { listed } from '../shared/compose/warnings/application.ts';
+import { isPinned } from '../shared/compose/warnings/images.ts';
+import { onMachine } from '../shared/compose/warnings/paths.ts';
+import type { CommandResult } from '../command-result.ts';
+import { type Holders, holdersOf } from './agent-rights.ts';
+import { volumeFaults } from './agent-volumes.ts';
 
 /** Those settings of the image that decide whether others are valid. */
 const PACKAGED = { default: { core: { platform: 'agent' } }, internal: { address: 'unix:/run/dstack/dstack.sock' } };

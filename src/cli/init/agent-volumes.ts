@@ -1,11 +1,11 @@
 // A volume is the only boundary around what the agent's container gives out. So each volume holds one right, and a
 // container has the rights of the volumes that it mounts.
-import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { AGENT_SERVICE, MAIN_VOLUME } from '../shared/compose/agent-service.js';
-import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import { type Mount, mountsOf } from '../shared/compose/short-forms.js';
-import { type Table, tableOf, textsOf } from '../shared/compose/tree.js';
-import { hasEveryKey, mountOfRight, type Right, rightsOf } from './agent-rights.js';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { AGENT_SERVICE, MAIN_VOLUME } from '../shared/compose/agent-service.ts';
+import type { ComposeSource } from '../shared/compose/docker-compose.ts';
+import { type Mount, mountsOf } from '../shared/compose/short-forms.ts';
+import { type Table, tableOf, textsOf } from '../shared/compose/tree.ts';
+import { hasEveryKey, mountOfRight, type Right, rightsOf } from './agent-rights.ts';
 
 type Compose = Pick<ComposeSource, 'document' | 'services'>;
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import type { Members, Previous } from '../shared/project/manifest.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import type { ComposeSource } from '../shared/compose/docker-compose.ts';
+import type { Members, Previous } from '../shared/project/manifest.ts';
 
 const MAX_PATHS = 8;
 

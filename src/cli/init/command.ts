@@ -1,26 +1,26 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { isKnownProvider, sealsDisk } from '../../attestation/key-providers.js';
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { tryRead } from '../../lib/errors/format-error.js';
-import { type CommandIo, readInput } from '../command-io.js';
-import type { CommandResult } from '../command-result.js';
-import { hasLeaked, isPending, leakedPinWarning } from '../shared/development/roots.js';
-import { replaceUserFile } from '../replace-file.js';
-import { readNamed } from '../run-command.js';
-import { table } from '../table.js';
-import type { Holders } from './agent-rights.js';
-import { checkAgentService } from './agent-service.js';
-import { manifestChanges, memberChanges } from './changes.js';
-import { filesLeftOut, usualComposeFile } from '../shared/compose/compose-files.js';
-import { readDockerCompose } from '../shared/compose/docker-compose.js';
-import { basisOf, expectations } from './expectations.js';
+import { isKnownProvider, sealsDisk } from '../../attestation/key-providers.ts';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { tryRead } from '../../lib/errors/format-error.ts';
+import { type CommandIo, readInput } from '../command-io.ts';
+import type { CommandResult } from '../command-result.ts';
+import { hasLeaked, isPending, leakedPinWarning } from '../shared/development/roots.ts';
+import { replaceUserFile } from '../replace-file.ts';
+import { readNamed } from '../run-command.ts';
+import { table } from '../table.ts';
+import type { Holders } from './agent-rights.ts';
+import { checkAgentService } from './agent-service.ts';
+import { manifestChanges, memberChanges } from './changes.ts';
+import { filesLeftOut, usualComposeFile } from '../shared/compose/compose-files.ts';
+import { readDockerCompose } from '../shared/compose/docker-compose.ts';
+import { basisOf, expectations } from './expectations.ts';
 import {
   choices,
   costsOfNewId,
@@ -31,11 +31,11 @@ import {
   notesOnOtherOutputs,
   ownDevelopmentId,
   saltOf,
-} from './identity.js';
-import { makeManifest, type Lock, type Members, type Previous, readPrevious } from '../shared/project/manifest.js';
-import { otherOutputs, pinsOfProject } from '../shared/project/outputs.js';
-import { APP_COMPOSE, EXPECT, LOCK, plainHex, readExpectIn, SEALED_FILES } from '../shared/project/project.js';
-import { readSettings, type Settings } from '../shared/project/settings.js';
+} from './identity.ts';
+import { makeManifest, type Lock, type Members, type Previous, readPrevious } from '../shared/project/manifest.ts';
+import { otherOutputs, pinsOfProject } from '../shared/project/outputs.ts';
+import { APP_COMPOSE, EXPECT, LOCK, plainHex, readExpectIn, SEALED_FILES } from '../shared/project/project.ts';
+import { readSettings, type Settings } from '../shared/project/settings.ts';
 import {
   isDevelopmentImage,
   isDevelopmentRoot,
@@ -43,12 +43,12 @@ import {
   pinOf,
   siteOf,
   visibleRoots,
-} from '../shared/project/site.js';
-import { checkProduction } from './production.js';
-import { secureTimeFor } from './secure-time.js';
-import { type Target, targetOf } from './target.js';
-import { warningsOf } from '../shared/compose/warnings/all.js';
-import { initCommandFor, otherAgentAdvice } from '../shared/project/development-advice.js';
+} from '../shared/project/site.ts';
+import { checkProduction } from './production.ts';
+import { secureTimeFor } from './secure-time.ts';
+import { type Target, targetOf } from './target.ts';
+import { warningsOf } from '../shared/compose/warnings/all.ts';
+import { initCommandFor, otherAgentAdvice } from '../shared/project/development-advice.ts';
 
 export interface InitOptions extends IdentityOptions {
   /** A fleet's values for the settings that dstack-app.toml leaves open. */

@@ -1,6 +1,6 @@
 import { Command, Option } from 'commander';
-import { hexArgument, hexArguments } from '../option-values.js';
-import type { InitOptions } from './command.js';
+import { hexArgument, hexArguments } from '../option-values.ts';
+import type { InitOptions } from './command.ts';
 
 const MORE_HELP = `
 allowed_envs gets the variables that the Compose file interpolates, or lists under environment
@@ -43,10 +43,10 @@ export function initCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
     .action(async (file: string | undefined, options: InitOptions & OwnOptions) => {
-      const [{ init }, { runCommand }] = await Promise.all([import('./command.js'), import('../run-command.js')]);
+      const [{ init }, { runCommand }] = await Promise.all([import('./command.ts'), import('../run-command.ts')]);
       const { printAgent } = options;
       if (printAgent !== undefined) {
-        const { printAgentService } = await import('./agent-service.js');
+        const { printAgentService } = await import('./agent-service.ts');
         return runCommand(options.json, async () => printAgentService(printAgent));
       }
       // Users of Compose write `-f <file>` to name the file, and do not mean to replace anything.

@@ -1,12 +1,12 @@
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { gpuCount } from '../verify/gpus.js';
-import type { Previous } from '../shared/project/manifest.js';
-import { platformFields, platformWarnings } from './platforms.js';
-import { EXPECT, plainHex } from '../shared/project/project.js';
-import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf } from '../shared/project/site.js';
-import { type Target } from './target.js';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { gpuCount } from '../verify/gpus.ts';
+import type { Previous } from '../shared/project/manifest.ts';
+import { platformFields, platformWarnings } from './platforms.ts';
+import { EXPECT, plainHex } from '../shared/project/project.ts';
+import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf } from '../shared/project/site.ts';
+import { type Target } from './target.ts';
 
 export interface ExpectOptions {
   readonly osImage: readonly string[];

@@ -1,16 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, realpathSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { filesRunUnder } from '../shared/development/files-run.js';
-import { shellWord } from '../shell-word.js';
-import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import type { ExpectOptions } from './expectations.js';
-import type { Previous } from '../shared/project/manifest.js';
-import { isMadeFrom, type Output } from '../shared/project/outputs.js';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { filesRunUnder } from '../shared/development/files-run.ts';
+import { shellWord } from '../shell-word.ts';
+import type { ComposeSource } from '../shared/compose/docker-compose.ts';
+import type { ExpectOptions } from './expectations.ts';
+import type { Previous } from '../shared/project/manifest.ts';
+import { isMadeFrom, type Output } from '../shared/project/outputs.ts';
 import {
   APP_COMPOSE,
   EXPECT,
@@ -20,11 +20,11 @@ import {
   plainHex,
   saltWith,
   SEALED_FILES,
-} from '../shared/project/project.js';
-import { resemblance } from '../shared/compose/resemblance.js';
-import { siteOf } from '../shared/project/site.js';
-import { type Target, type TargetOptions } from './target.js';
-import { listed } from '../shared/compose/warnings/application.js';
+} from '../shared/project/project.ts';
+import { resemblance } from '../shared/compose/resemblance.ts';
+import { siteOf } from '../shared/project/site.ts';
+import { type Target, type TargetOptions } from './target.ts';
+import { listed } from '../shared/compose/warnings/application.ts';
 
 // Decides whether a project keeps the id in its `expect.json` (docs/reference/application-settings.md, "The application id").
 // The id changes only by an option. Every doubt needs such an option, and a plain upgrade raises none.

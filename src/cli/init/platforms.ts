@@ -1,10 +1,10 @@
 // The platforms and Google Cloud projects that `dstack init` writes into an `expect.json`, and its warnings about them.
-import { allowedPlatforms } from '../../attestation/platform-rules.js';
-import type { Platform } from '../../attestation/tee-variant.js';
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { ANYWHERE, placesBeyond, platformRulesIn } from '../shared/project/platforms.js';
-import { EXPECT } from '../shared/project/project.js';
-import type { Target } from './target.js';
+import { allowedPlatforms } from '../../attestation/platform-rules.ts';
+import type { Platform } from '../../attestation/tee-variant.ts';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.ts';
+import { ANYWHERE, placesBeyond, platformRulesIn } from '../shared/project/platforms.ts';
+import { EXPECT } from '../shared/project/project.ts';
+import type { Target } from './target.ts';
 
 /**
  * The two fields of the next `expect.json`. An omitted setting keeps its earlier value, so it admits no further machine.

@@ -1,13 +1,13 @@
 // Files for production describe no machine whose code the host can choose (docs/reference/application-settings.md).
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import { unmeasuredCodeOf } from '../shared/compose/warnings/all.js';
-import { listed, type UnmeasuredCode } from '../shared/compose/warnings/application.js';
-import type { Members, Previous } from '../shared/project/manifest.js';
-import { EXPECT } from '../shared/project/project.js';
-import { SETTINGS } from '../shared/project/settings.js';
-import { applyWaivers, waiverOf } from './waivers.js';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { ComposeSource } from '../shared/compose/docker-compose.ts';
+import { unmeasuredCodeOf } from '../shared/compose/warnings/all.ts';
+import { listed, type UnmeasuredCode } from '../shared/compose/warnings/application.ts';
+import type { Members, Previous } from '../shared/project/manifest.ts';
+import { EXPECT } from '../shared/project/project.ts';
+import { SETTINGS } from '../shared/project/settings.ts';
+import { applyWaivers, waiverOf } from './waivers.ts';
 
 const MAX_SHOWN = 50;
 

@@ -1,10 +1,10 @@
 // `secure_time` is true unless app-compose.json says false. From upstream dstack 0.6.7 on, such a guest never boots on
 // AWS, and on SEV-SNP only with Secure TSC, which few hosts have (notes/guest-agent.md section 3.2).
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { Manifest, Previous } from '../shared/project/manifest.js';
-import { APP_COMPOSE } from '../shared/project/project.js';
-import { SETTINGS } from '../shared/project/settings.js';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { Manifest, Previous } from '../shared/project/manifest.ts';
+import { APP_COMPOSE } from '../shared/project/project.ts';
+import { SETTINGS } from '../shared/project/settings.ts';
 
 const WITH_SECURE_CLOCK: readonly string[] = ['tdx', 'gcp-tdx'];
 

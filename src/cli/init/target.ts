@@ -1,22 +1,22 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { sealsDisk } from '../../attestation/key-providers.js';
-import type { PlatformRules } from '../../attestation/platform-rules.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readRootPin } from '../../client/root-pin.js';
-import { type CommandIo, readInputText } from '../command-io.js';
-import { developmentRoots, rootToPin } from '../shared/development/roots.js';
+import { sealsDisk } from '../../attestation/key-providers.ts';
+import type { PlatformRules } from '../../attestation/platform-rules.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readRootPin } from '../../client/root-pin.ts';
+import { type CommandIo, readInputText } from '../command-io.ts';
+import { developmentRoots, rootToPin } from '../shared/development/roots.ts';
 import {
   type DevelopmentSystem,
   developmentSystem,
   inDevelopmentShell,
   visibleSystem,
-} from '../shared/development/system-file.js';
-import { readNamed } from '../run-command.js';
-import type { KeySource, Previous } from '../shared/project/manifest.js';
-import { isDevelopmentRoot, pinOf } from '../shared/project/site.js';
-import { isKeyInHex, SETTINGS, type Settings } from '../shared/project/settings.js';
+} from '../shared/development/system-file.ts';
+import { readNamed } from '../run-command.ts';
+import type { KeySource, Previous } from '../shared/project/manifest.ts';
+import { isDevelopmentRoot, pinOf } from '../shared/project/site.ts';
+import { isKeyInHex, SETTINGS, type Settings } from '../shared/project/settings.ts';
 
 /** Where the application will run, as far as it is known. */
 export interface Target extends KeySource {

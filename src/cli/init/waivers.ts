@@ -1,5 +1,5 @@
 // Which findings of unmeasured code the entries of `insecure_unmeasured` accept.
-import type { UnmeasuredCode } from '../shared/compose/warnings/application.js';
+import type { UnmeasuredCode } from '../shared/compose/warnings/application.ts';
 
 /** The entry that accepts this finding and no other. */
 export const waiverOf = ({ place, subject }: UnmeasuredCode): string =>

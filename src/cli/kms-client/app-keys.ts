@@ -1,13 +1,13 @@
 import { join } from 'node:path';
-import type { DstackKmsOptions } from '../../client/index.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { regularFile } from '../replace-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import type { CommandIo } from '../command-io.js';
-import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
-import { askKms, type KmsOptions } from './kms-options.js';
-import { type DevelopmentSystem, kmsOptionsOf, shellSystem } from '../shared/development/system-file.js';
-import { shellWord } from '../shell-word.js';
+import type { DstackKmsOptions } from '../../client/index.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { regularFile } from '../replace-file.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import type { CommandIo } from '../command-io.ts';
+import { type CommandOutput, type ExitStatus, printResult } from '../command-result.ts';
+import { askKms, type KmsOptions } from './kms-options.ts';
+import { type DevelopmentSystem, kmsOptionsOf, shellSystem } from '../shared/development/system-file.ts';
+import { shellWord } from '../shell-word.ts';
 
 /**
  * `dstack get-keys`: all keys of the application, from the KMS itself (notes/guest-agent.md section 16).

@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { several } from '../option-values.js';
-import type { KmsOptions } from './kms-options.js';
-import { printOnTerminal, terminalIo } from '../terminal-io.js';
+import { several } from '../option-values.ts';
+import type { KmsOptions } from './kms-options.ts';
+import { printOnTerminal, terminalIo } from '../terminal-io.ts';
 
 // Commands that ask a KMS, in a TEE without a guest agent.
 
@@ -25,8 +25,8 @@ export function getKeysCommand(): Command {
     )
     .action(async ({ showMrs, ...options }: KmsOptions & { readonly output?: string; readonly showMrs?: string }) => {
       if (showMrs !== undefined)
-        return printOnTerminal(true, async () => (await import('../image/enclave.js')).measureEnclave(showMrs));
-      const { getAppKeys } = await import('./app-keys.js');
+        return printOnTerminal(true, async () => (await import('../image/enclave.ts')).measureEnclave(showMrs));
+      const { getAppKeys } = await import('./app-keys.ts');
       process.exitCode = await getAppKeys(options, terminalIo());
     });
 }
@@ -36,7 +36,7 @@ export function getKeyCommand(): Command {
     .argument('<name>', 'the same name gives the same key, until keys are rotated')
     .option('--json', 'print it as JSON', false)
     .action(async (name: string, options: KmsOptions & { readonly json: boolean }) => {
-      const { getKeyFromKms } = await import('./key.js');
+      const { getKeyFromKms } = await import('./key.ts');
       process.exitCode = await getKeyFromKms(name, options, terminalIo());
     });
 }

@@ -1,12 +1,12 @@
-import { keyOfTypedName } from '../../client/dstack-kms.js';
-import type { DstackKmsOptions } from '../../client/index.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { CommandIo } from '../command-io.js';
-import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
-import { askKms, type KmsOptions } from './kms-options.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { inDevelopmentShell } from '../shared/development/system-file.js';
-import { shellWord } from '../shell-word.js';
+import { keyOfTypedName } from '../../client/dstack-kms.ts';
+import type { DstackKmsOptions } from '../../client/index.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { CommandIo } from '../command-io.ts';
+import { type CommandOutput, type ExitStatus, printResult } from '../command-result.ts';
+import { askKms, type KmsOptions } from './kms-options.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { inDevelopmentShell } from '../shared/development/system-file.ts';
+import { shellWord } from '../shell-word.ts';
 
 /** `dstack get-key`: one key from the KMS itself, where there is no guest agent (docs/guides/kms-client.md). */
 export function getKeyFromKms(

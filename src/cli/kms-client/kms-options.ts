@@ -1,20 +1,20 @@
-import { agentAddress, explainFailure } from '../../../sdk/typescript/src/agent-address.js';
-import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
-import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
-import { type AgentCall, createAgentCall } from '../../kms/self/agent-http.js';
-import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
-import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { type CommandIo, readInput, readInputText } from '../command-io.js';
-import { readEpoch } from '../option-values.js';
-import { rootOf } from '../root-option.js';
-import { readNamed } from '../run-command.js';
-import { sourcesOf } from '../collateral/sources.js';
+import { agentAddress, explainFailure } from '../../../sdk/typescript/src/agent-address.ts';
+import { assignRoots, readRoot } from '../../attestation/roots/given-roots.ts';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.ts';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.ts';
+import { type AgentCall, createAgentCall } from '../../kms/self/agent-http.ts';
+import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.ts';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { DstackError, messageChain } from '../../lib/errors/base.ts';
+import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { type CommandIo, readInput, readInputText } from '../command-io.ts';
+import { readEpoch } from '../option-values.ts';
+import { rootOf } from '../root-option.ts';
+import { readNamed } from '../run-command.ts';
+import { sourcesOf } from '../collateral/sources.ts';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
 export interface KmsOptions {

@@ -1,17 +1,17 @@
 import { join } from 'node:path';
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import type { ArchivedRange } from '../../kms/audit/acknowledge.js';
-import { headerOfFile } from '../../kms/audit/read-log.js';
-import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
-import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { inCopy } from '../audit/copy-logs.js';
-import { onLog } from '../audit/log-directory.js';
-import { fetchList, type RemoteLogs } from '../audit/remote-logs.js';
-import { beginsBy, summarizeVerified, verifiedPart, verifyRest } from '../audit/verified-part.js';
-import type { CommandResult } from '../command-result.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { sentJson } from '../shared/admin/prpc-messages.js';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import type { ArchivedRange } from '../../kms/audit/acknowledge.ts';
+import { headerOfFile } from '../../kms/audit/read-log.ts';
+import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.ts';
+import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { inCopy } from '../audit/copy-logs.ts';
+import { onLog } from '../audit/log-directory.ts';
+import { fetchList, type RemoteLogs } from '../audit/remote-logs.ts';
+import { beginsBy, summarizeVerified, verifiedPart, verifyRest } from '../audit/verified-part.ts';
+import type { CommandResult } from '../command-result.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { sentJson } from '../shared/admin/prpc-messages.ts';
 
 /** Milliseconds for a call that deletes files. */
 const CALL_MS = 120_000;

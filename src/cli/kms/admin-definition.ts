@@ -1,10 +1,10 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { printOnTerminal, terminalIo } from '../terminal-io.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import type { CommandResult } from '../command-result.js';
-import { epochArgument, hexArgument, ROOT_CA_HELP } from '../option-values.js';
-import type { RollbackOptions } from './epochs.js';
-import type { AcknowledgeOptions } from './acknowledge.js';
+import { printOnTerminal, terminalIo } from '../terminal-io.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import type { CommandResult } from '../command-result.ts';
+import { epochArgument, hexArgument, ROOT_CA_HELP } from '../option-values.ts';
+import type { RollbackOptions } from './epochs.ts';
+import type { AcknowledgeOptions } from './acknowledge.ts';
 
 export const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
 
@@ -37,7 +37,7 @@ export function kmsAdminCommands(): readonly Command[] {
         '\nExit status: 0 done, 1 no refused application has that id, 2 used wrongly, 3 the KMS does not answer.',
       )
       .action((appId: string, options: AdminOptions) =>
-        administer(options, async (call) => (await import('./refused.js')).listRefused(call, appId)),
+        administer(options, async (call) => (await import('./refused.ts')).listRefused(call, appId)),
       ),
     adminCommand('drain', 'take the KMS out of service: load balancers and clients leave, calls are still answered')
       .option('--undo', 'put it back into service', false)
@@ -56,7 +56,7 @@ export function kmsAdminCommands(): readonly Command[] {
 }
 
 function epochsCommand(): Command {
-  const epochs = () => import('./epochs.js');
+  const epochs = () => import('./epochs.ts');
   const exitStatus = '\nExit status: 0 no problem, 1 a problem or refused, 2 used wrongly, 3 no answer.';
   const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation')
     .option('--app-id <hex>', "check this application's epoch and leak record instead", hexArgument(20))
@@ -101,7 +101,7 @@ function epochsCommand(): Command {
   return group.addCommand(rollback);
 }
 
-const commands = () => import('./administer.js');
+const commands = () => import('./administer.ts');
 
 /** A command that talks to a running KMS as its administrator. */
 export function adminCommand(name: string, description: string): Command {
@@ -121,7 +121,7 @@ export async function administer(
   { config, admin, rootCa, json }: AdminOptions,
   run: (call: AdminCall) => Promise<CommandResult>,
 ): Promise<void> {
-  const { createAdminCall } = await import('../shared/admin/admin-client.js');
+  const { createAdminCall } = await import('../shared/admin/admin-client.ts');
   const warn = terminalIo().err;
   await printOnTerminal(json, async () =>
     run(createAdminCall({ config: config ?? null, address: admin ?? null, rootCa: rootCa ?? null, warn })),
@@ -151,6 +151,6 @@ export function acknowledgeCommand(): Command {
     .option('--clock', "confirm the KMS's clock by that of this machine, so that retention catches up")
     .addHelpText('after', ACKNOWLEDGE_HELP)
     .action((options: Parameters<typeof administer>[0] & AcknowledgeOptions) =>
-      administer(options, async (call) => (await import('./acknowledge.js')).acknowledge(call, options)),
+      administer(options, async (call) => (await import('./acknowledge.ts')).acknowledge(call, options)),
     );
 }

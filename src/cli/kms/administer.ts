@@ -1,10 +1,10 @@
-import { Admin, type GetStatusResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { CommandResult } from '../command-result.js';
-import { table } from '../table.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
-import { describeComparison } from '../../kms/replicas/peer-state.js';
+import { Admin, type GetStatusResponse } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { CommandResult } from '../command-result.ts';
+import { table } from '../table.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { sentJson, withFields } from '../shared/admin/prpc-messages.ts';
+import { describeComparison } from '../../kms/replicas/peer-state.ts';
 
 /** `dstack kms status`. The exit status is 1 when load balancers send callers elsewhere, or a revocation may be void. */
 export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {

@@ -1,10 +1,10 @@
-import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { destinationOf } from '../../http/client/transport.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { CommandResult } from '../command-result.js';
-import { table } from '../table.js';
-import { callOnboard, kmsUrl } from './onboard-client.js';
-import { sentJson } from '../shared/admin/prpc-messages.js';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { destinationOf } from '../../http/client/transport.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { CommandResult } from '../command-result.ts';
+import { table } from '../table.ts';
+import { callOnboard, kmsUrl } from './onboard-client.ts';
+import { sentJson } from '../shared/admin/prpc-messages.ts';
 
 /** `dstack kms bootstrap`: has a new KMS make its root keys. @param domain name or IP address for its certificate */
 export async function bootstrapKms(address: string, domain?: string): Promise<CommandResult> {

@@ -1,13 +1,13 @@
 import { Command } from 'commander';
-import { logLevelOption, several } from '../option-values.js';
-import { printOnTerminal } from '../terminal-io.js';
-import { acknowledgeCommand, EXIT_STATUS, kmsAdminCommands } from './admin-definition.js';
-import { backupCommand, restoreCommand, verifyBackupCommand } from './backup/definition.js';
-import type { IssuerOptions } from './issuer.js';
-import type { ServerCaOptions } from './server-ca.js';
-import { limitKmsHeap } from '../../daemon/heap-limits.js';
-import { startsQuickly } from '../../lib/config/quick-start.js';
-import type { PastOptions } from './check/served-applications.js';
+import { logLevelOption, several } from '../option-values.ts';
+import { printOnTerminal } from '../terminal-io.ts';
+import { acknowledgeCommand, EXIT_STATUS, kmsAdminCommands } from './admin-definition.ts';
+import { backupCommand, restoreCommand, verifyBackupCommand } from './backup/definition.ts';
+import type { IssuerOptions } from './issuer.ts';
+import type { ServerCaOptions } from './server-ca.ts';
+import { limitKmsHeap } from '../../daemon/heap-limits.ts';
+import { startsQuickly } from '../../lib/config/quick-start.ts';
+import type { PastOptions } from './check/served-applications.ts';
 
 export function kmsCommand(): Command {
   const command = new Command('kms')
@@ -22,7 +22,7 @@ export function kmsCommand(): Command {
     .addCommand(serverCaCommand())
     .hook('preSubcommand', async (_kms, subcommand) => {
       if (subcommand.name() !== 'issuer') return;
-      const advice = (await import('./issuer.js')).developmentAdvice();
+      const advice = (await import('./issuer.ts')).developmentAdvice();
       if (advice !== null) subcommand.showHelpAfterError(advice);
     })
     .hook('preAction', (kms, action) => {
@@ -33,7 +33,7 @@ export function kmsCommand(): Command {
     })
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
       if (!startsQuickly()) await limitKmsHeap();
-      const { runKms } = await import('./run.js');
+      const { runKms } = await import('./run.ts');
       await runKms(config ?? null, logLevel);
     });
   for (const admin of [...kmsAdminCommands(), acknowledgeCommand()]) command.addCommand(admin);
@@ -49,7 +49,7 @@ function bootstrapCommand(): Command {
     .option('--json', 'print the whole answer as JSON, for `dstack verify`', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (address: string, { domain, json }: { domain?: string; json: boolean }) => {
-      const { bootstrapKms } = await import('./bootstrap.js');
+      const { bootstrapKms } = await import('./bootstrap.ts');
       await printOnTerminal(json, () => bootstrapKms(address, domain));
     });
 }
@@ -61,7 +61,7 @@ function finishCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (address: string, { json }: { json: boolean }) => {
-      const { finishKms } = await import('./finish.js');
+      const { finishKms } = await import('./finish.ts');
       await printOnTerminal(json, () => finishKms(address));
     });
 }
@@ -80,9 +80,9 @@ function checkCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 no failure in what was tried, 1 a failure, 2 unreadable or used wrongly.')
     .action(async ({ config, json, ...past }: { config?: string; json: boolean } & PastOptions) => {
-      const { checkKms } = await import('./check/command.js');
+      const { checkKms } = await import('./check/command.ts');
       await printOnTerminal(json, () => checkKms(config ?? null, process.env, past));
-      (await import('./check/cache.js')).leaveStalledDisks();
+      (await import('./check/cache.ts')).leaveStalledDisks();
     });
 }
 
@@ -95,7 +95,7 @@ function issuerCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (options: IssuerOptions & { readonly json: boolean }) => {
-      const [{ writeIssuer }, { runCommand }] = await Promise.all([import('./issuer.js'), import('../run-command.js')]);
+      const [{ writeIssuer }, { runCommand }] = await Promise.all([import('./issuer.ts'), import('../run-command.ts')]);
       await runCommand(options.json, (io) => writeIssuer(options, io));
     });
 }
@@ -109,8 +109,8 @@ function serverCaCommand(): Command {
     .addHelpText('after', EXIT_STATUS)
     .action(async (options: ServerCaOptions & { readonly json: boolean }) => {
       const [{ printServerCa }, { runCommand }] = await Promise.all([
-        import('./server-ca.js'),
-        import('../run-command.js'),
+        import('./server-ca.ts'),
+        import('../run-command.ts'),
       ]);
       await runCommand(options.json, (io) => printServerCa(options, io));
     });

@@ -1,13 +1,13 @@
-import { Admin, type RootEpoch, type RootEpochsResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readPath } from '../../lib/files/path.js';
-import { joinCredentials } from '../../kms/roots/join-credentials.js';
-import type { CommandResult } from '../command-result.js';
-import { table } from '../table.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
+import { Admin, type RootEpoch, type RootEpochsResponse } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readPath } from '../../lib/files/path.ts';
+import { joinCredentials } from '../../kms/roots/join-credentials.ts';
+import type { CommandResult } from '../command-result.ts';
+import { table } from '../table.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { sentJson, withFields } from '../shared/admin/prpc-messages.ts';
 
 /** Milliseconds: these calls wait for evidence and the policy, and the KMS ends them a little earlier. */
 const CALL_MS = 35_000;

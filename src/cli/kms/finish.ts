@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
-import { callFinish, isServing, kmsUrl, secureUrl } from './onboard-client.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
+import { callFinish, isServing, kmsUrl, secureUrl } from './onboard-client.ts';
 
 /** Milliseconds in which a KMS is back on its port with TLS. */
 const SWITCH_MS = 30_000;

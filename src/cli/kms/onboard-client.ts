@@ -1,8 +1,8 @@
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readPrpcResponse } from '../../http/client/prpc-response.js';
-import { callUrl, type UrlAnswer } from '../call-url.js';
-import { decodeResponse, encodeRequest } from '../shared/admin/prpc-messages.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readPrpcResponse } from '../../http/client/prpc-response.ts';
+import { callUrl, type UrlAnswer } from '../call-url.ts';
+import { decodeResponse, encodeRequest } from '../shared/admin/prpc-messages.ts';
 
 /** Milliseconds. Bootstrap takes evidence from the hardware, and asks the policy. */
 const CALL_MS = 60_000;

@@ -1,12 +1,12 @@
-import { Admin, type Refusal } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { isoTime } from '../../attestation/verdict/claims.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { printable } from '../../lib/encoding/printable.js';
-import type { CommandResult } from '../command-result.js';
-import { readNamed } from '../run-command.js';
-import { table } from '../table.js';
-import type { AdminCall } from '../shared/admin/admin-client.js';
-import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
+import { Admin, type Refusal } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { isoTime } from '../../attestation/verdict/claims.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import type { CommandResult } from '../command-result.ts';
+import { readNamed } from '../run-command.ts';
+import { table } from '../table.ts';
+import type { AdminCall } from '../shared/admin/admin-client.ts';
+import { sentJson, withFields } from '../shared/admin/prpc-messages.ts';
 
 /** `dstack kms refused`. @param appId beginning of an application id; "" for all */
 export async function listRefused(call: AdminCall, appId: string): Promise<CommandResult> {

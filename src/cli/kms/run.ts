@@ -1,22 +1,22 @@
 import { existsSync, statSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { delimiter, join } from 'node:path';
-import { createKmsApp } from '../../app/kms/kms.js';
-import { noNewRoot } from '../../app/kms/onboard-mode.js';
-import type { ListenAddress } from '../../http/listen/listener.js';
-import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
-import { changedKeys, type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
-import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { kmsConfigErrors } from '../../app/config-errors.js';
-import { configReload } from '../../daemon/config-reload.js';
-import { serve } from '../../daemon/serve.js';
-import { becomeService } from '../../daemon/service-process.js';
-import { startTracing } from '../../daemon/telemetry/tracing.js';
-import { keepHeapTrimmed } from '../../daemon/trim-heap.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { curlOf, isEveryAddress, placeOf, urlOf } from '../announcement.js';
-import { shellWord } from '../shell-word.js';
-import { wantsDevelopmentKms } from '../shared/admin/chosen-config.js';
+import { createKmsApp } from '../../app/kms/kms.ts';
+import { noNewRoot } from '../../app/kms/onboard-mode.ts';
+import type { ListenAddress } from '../../http/listen/listener.ts';
+import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.ts';
+import { changedKeys, type ConfigDocument, sourceOf } from '../../lib/config/config-files.ts';
+import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.ts';
+import { kmsConfigErrors } from '../../app/config-errors.ts';
+import { configReload } from '../../daemon/config-reload.ts';
+import { serve } from '../../daemon/serve.ts';
+import { becomeService } from '../../daemon/service-process.ts';
+import { startTracing } from '../../daemon/telemetry/tracing.ts';
+import { keepHeapTrimmed } from '../../daemon/trim-heap.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { curlOf, isEveryAddress, placeOf, urlOf } from '../announcement.ts';
+import { shellWord } from '../shell-word.ts';
+import { wantsDevelopmentKms } from '../shared/admin/chosen-config.ts';
 
 /**
  * Runs the KMS until it is stopped.

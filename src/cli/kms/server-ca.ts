@@ -1,11 +1,11 @@
-import { openPinnedCall } from '../../client/pinned-call.js';
-import { readRootPin } from '../../client/root-pin.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { verifiedServerCa } from '../../lib/x509/server-ca.js';
-import type { CommandIo } from '../command-io.js';
-import type { CommandResult } from '../command-result.js';
-import { rootOf } from '../root-option.js';
-import { readNamed } from '../run-command.js';
+import { openPinnedCall } from '../../client/pinned-call.ts';
+import { readRootPin } from '../../client/root-pin.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { verifiedServerCa } from '../../lib/x509/server-ca.ts';
+import type { CommandIo } from '../command-io.ts';
+import type { CommandResult } from '../command-result.ts';
+import { rootOf } from '../root-option.ts';
+import { readNamed } from '../run-command.ts';
 
 export interface ServerCaOptions {
   readonly kmsUrl: string;

@@ -1,9 +1,9 @@
 // The edits of KMSs, roots and epochs. Hex is in lower case, without 0x. Each throws CommandError REFUSED.
-import type { GeneralRules } from '../../kms/policy/file/policy-format.js';
-import { isSilentAboutDevices } from '../../kms/policy/file/policy-review.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { PolicyDocument } from './document.js';
+import type { GeneralRules } from '../../kms/policy/file/policy-format.ts';
+import { isSilentAboutDevices } from '../../kms/policy/file/policy-review.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { PolicyDocument } from './document.ts';
 
 export type RootKeys = GeneralRules['rootEpochs'][number];
 

@@ -1,31 +1,31 @@
 import { dirname } from 'node:path';
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { oldestStay } from '../../kms/policy/file/stays.js';
-import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
-import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
-import { shellSystem } from '../shared/development/system-file.js';
-import { appIdOf } from '../shared/project/id-of-file.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { mayDescendFrom } from '../../kms/policy/file/lineage.ts';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { oldestStay } from '../../kms/policy/file/stays.ts';
+import type { AppCompose } from '../../guest-agent/app-compose.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.ts';
+import { shellSystem } from '../shared/development/system-file.ts';
+import { appIdOf } from '../shared/project/id-of-file.ts';
 import {
   bootsOnOldDisk,
   CANNOT_CONVERT,
   SEE_DISKS,
   strandedVersions,
   strandingRefusal,
-} from '../shared/project/new-keys.js';
-import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
-import { readAppCompose } from '../shared/project/project.js';
-import { entryOf, refused } from './changes.js';
-import type { PolicyDocument } from './document.js';
-import { assertNoSharedEnclaveImage } from './enclave-images.js';
-import { type FileEdit, loadPolicy } from './edit.js';
-import { announcedPlace, placeOf, type PolicyOptions, usage } from './options.js';
-import { overview } from './overview.js';
+} from '../shared/project/new-keys.ts';
+import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.ts';
+import { readAppCompose } from '../shared/project/project.ts';
+import { entryOf, refused } from './changes.ts';
+import type { PolicyDocument } from './document.ts';
+import { assertNoSharedEnclaveImage } from './enclave-images.ts';
+import { type FileEdit, loadPolicy } from './edit.ts';
+import { announcedPlace, placeOf, type PolicyOptions, usage } from './options.ts';
+import { overview } from './overview.ts';
 import {
   addPlatforms,
   changeWarnings,
@@ -34,11 +34,11 @@ import {
   removePlatforms,
   rulesOfNewEntry,
   rulesOfOptions,
-} from './platforms.js';
-import { editRevoking } from './revocation.js';
-import { edit, type EditResult, numbered, withProblems } from './run-edit.js';
-import { sharedIdNotice } from './shared-id.js';
-import { recordsOf } from '../shared/fleet-folder/records.js';
+} from './platforms.ts';
+import { editRevoking } from './revocation.ts';
+import { edit, type EditResult, numbered, withProblems } from './run-edit.ts';
+import { sharedIdNotice } from './shared-id.ts';
+import { recordsOf } from '../shared/fleet-folder/records.ts';
 
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<EditResult> {
   const { osImage: images = [], device: devices = [] } = options;

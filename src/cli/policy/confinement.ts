@@ -1,5 +1,5 @@
 // The lists that confine an entry of a policy. Where one is missing, the entry allows more, which no comparison of lines shows.
-import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons.js';
+import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons.ts';
 
 const LINE = /^(apps\.\w+|kms)(?:$|\.(\w+)(?: (.*))?)/;
 

@@ -1,12 +1,12 @@
 // A revocation is saved first, whatever the state of the replicas. Its command then succeeds only if they follow it.
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import type { CommandResult } from '../command-result.js';
-import { policyDraft } from '../shared/fleet-folder/paths.js';
-import { FLEET_FILE, fleetFileOf, placeOf, type PolicyOptions } from './options.js';
-import type { EditResult } from './run-edit.js';
+import { DstackError, messageChain } from '../../lib/errors/base.ts';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import type { CommandResult } from '../command-result.ts';
+import { policyDraft } from '../shared/fleet-folder/paths.ts';
+import { FLEET_FILE, fleetFileOf, placeOf, type PolicyOptions } from './options.ts';
+import type { EditResult } from './run-edit.ts';
 
 /** A replica that is not known to decide by the policy. */
 export interface Unconfirmed {

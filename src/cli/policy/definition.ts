@@ -1,18 +1,18 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { readGcpProject } from '../../attestation/platform-rules.js';
-import { PLATFORMS } from '../../attestation/tee-variant.js';
-import { readEnum } from '../../lib/encoding/enum.js';
-import { limitCommandHeap } from '../../daemon/heap-limits.js';
-import type { CommandResult } from '../command-result.js';
-import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
-import { addNewKeysOptions, freshDiskOption, addRootEvidenceOptions } from '../shared-options.js';
-import type { AskFleet } from './confirmation.js';
-import type { HistoryOptions } from './history.js';
-import type { ExportOptions, ImportOptions } from './transfer.js';
-import type { PolicyOptions } from './options.js';
-import type { EditResult } from './run-edit.js';
-import type { ServeOptions } from './serve.js';
-import type { SetupOptions } from './setup/setup.js';
+import { readGcpProject } from '../../attestation/platform-rules.ts';
+import { PLATFORMS } from '../../attestation/tee-variant.ts';
+import { readEnum } from '../../lib/encoding/enum.ts';
+import { limitCommandHeap } from '../../daemon/heap-limits.ts';
+import type { CommandResult } from '../command-result.ts';
+import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.ts';
+import { addNewKeysOptions, freshDiskOption, addRootEvidenceOptions } from '../shared-options.ts';
+import type { AskFleet } from './confirmation.ts';
+import type { HistoryOptions } from './history.ts';
+import type { ExportOptions, ImportOptions } from './transfer.ts';
+import type { PolicyOptions } from './options.ts';
+import type { EditResult } from './run-edit.ts';
+import type { ServeOptions } from './serve.ts';
+import type { SetupOptions } from './setup/setup.ts';
 
 /** Each command requires those of these options that it reads. */
 type Options = PolicyOptions & { appId: string; rootEpoch: number; to: number; measurement: string[]; all?: true };
@@ -85,10 +85,10 @@ export function policyCommand(askFleet: AskFleet | null): Command {
   return policy;
 }
 
-const defaults = () => import('./options.js');
-const commands = () => import('./command.js');
-const epochs = () => import('./epochs.js');
-const kms = () => import('./kms-and-roots.js');
+const defaults = () => import('./options.ts');
+const commands = () => import('./command.ts');
+const epochs = () => import('./epochs.ts');
+const kms = () => import('./kms-and-roots.ts');
 
 type Act<Result = CommandResult> = (options: Options, file?: string) => Promise<Result>;
 type Confirmed = (act: Act<EditResult>) => Act;
@@ -97,7 +97,7 @@ type Confirmed = (act: Act<EditResult>) => Act;
 function confirming(askFleet: AskFleet | null): Confirmed {
   return (act) => async (options, file) => {
     const saved = await act(options, file);
-    return (await import('./confirmation.js')).confirmInForce(saved, options, askFleet);
+    return (await import('./confirmation.ts')).confirmInForce(saved, options, askFleet);
   };
 }
 
@@ -184,7 +184,7 @@ function revisionArgument(text: string): number {
 
 function renumberCommand(): Command {
   return editCommand('renumber', 'give the policy its next revision, as after an edit by hand', async (options) =>
-    (await import('./renumber.js')).renumber(options),
+    (await import('./renumber.ts')).renumber(options),
   ).option(
     '--after <number>',
     'the revision that the KMSs have seen and the policy has lost; repeat its edits first',
@@ -205,7 +205,7 @@ function databaseCommands(): Command[] {
       .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the database does not answer.');
   const named = async <Parsed extends { policy?: string }>(options: Parsed) =>
     (await defaults()).withFleetDatabase(options);
-  const transfer = () => import('./transfer.js');
+  const transfer = () => import('./transfer.ts');
   return [
     command('import', 'store a file as the first revision of a database, or an edited export as its next')
       .argument('<file>', 'the policy file')
@@ -223,7 +223,7 @@ function databaseCommands(): Command[] {
     command('history', 'show who has changed what in a database, and when')
       .option('--from <number>', 'the earliest revision to show (default: the last 20)', revisionArgument)
       .action((options: Given<HistoryOptions>) =>
-        run(options.json, async () => (await import('./history.js')).showHistory(await named(options))),
+        run(options.json, async () => (await import('./history.ts')).showHistory(await named(options))),
       ),
   ];
 }
@@ -241,7 +241,7 @@ function setupCommand(): Command {
       '\nIt writes pins.pem, secrets/ and policy-server/ in the current folder. Repeated, it only renews the certificates.\nExit status: 0 done, 1 refused, 2 unreadable or used wrongly, 3 another run is under way.',
     )
     .action((service: string[], options: SetupOptions & { json: boolean }) =>
-      run(options.json, async () => (await import('./setup/setup.js')).setUpPolicy(service, options, new Date())),
+      run(options.json, async () => (await import('./setup/setup.ts')).setUpPolicy(service, options, new Date())),
     );
 }
 
@@ -260,7 +260,7 @@ function serveCommand(): Command {
     .requiredOption('--listen <address>', 'such as 0.0.0.0:8443 or [::]:8443', listenArgument)
     .option('--cert <file>', 'its TLS certificate and chain, PEM; needed except on loopback')
     .option('--key <file>', 'the private key of that certificate, PEM')
-    .action((options: ServeOptions) => run(false, async () => (await import('./serve.js')).servePolicy(options)));
+    .action((options: ServeOptions) => run(false, async () => (await import('./serve.ts')).servePolicy(options)));
 }
 
 function listenArgument(text: string): ServeOptions['listen'] {
@@ -298,5 +298,5 @@ function editCommand(name: string, description: string, act: Act): Command {
 }
 
 async function run(json: boolean, act: () => Promise<CommandResult>): Promise<void> {
-  await (await import('../run-command.js')).runCommand(json, act);
+  await (await import('../run-command.ts')).runCommand(json, act);
 }

@@ -1,12 +1,12 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
-import { policyDigest } from '../../kms/policy/file/policy-digest.js';
-import { partsOfExcerpt, POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/authorization/revision.js';
-import { editedText, type Path } from './edited-text.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import { mayDescendFrom } from '../../kms/policy/file/lineage.ts';
+import { policyDigest } from '../../kms/policy/file/policy-digest.ts';
+import { partsOfExcerpt, POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/authorization/revision.ts';
+import { editedText, type Path } from './edited-text.ts';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 const isSameHex = (written: unknown, wanted: string): boolean =>

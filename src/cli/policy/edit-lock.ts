@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readlinkSync, realpathSync, rmSync, writeFileS
 import { hostname } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { CommandError } from '../../lib/errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
 
 const WAIT_MS = 10_000;
 const PID_NAMESPACE = '/proc/self/ns/pid';

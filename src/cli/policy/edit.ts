@@ -1,18 +1,18 @@
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { extendedLineage } from '../../kms/policy/file/lineage.js';
-import { POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { MAX_REVISION } from '../../kms/authorization/revision.js';
-import { HIGHEST_GUIDE } from '../policy-recovery.js';
-import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
-import { linesChanged } from '../../lib/config/watched-json-file.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { readWholeFileSync } from '../../lib/files/read-file.js';
-import { replacementCheck } from '../../lib/files/replaced-file.js';
-import { replaceUserFile } from '../replace-file.js';
-import { readNamed } from '../run-command.js';
-import { refused } from './changes.js';
-import { PolicyDocument } from './document.js';
-import { withEditLock } from './edit-lock.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { extendedLineage } from '../../kms/policy/file/lineage.ts';
+import { POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { MAX_REVISION } from '../../kms/authorization/revision.ts';
+import { HIGHEST_GUIDE } from '../policy-recovery.ts';
+import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.ts';
+import { linesChanged } from '../../lib/config/watched-json-file.ts';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { readWholeFileSync } from '../../lib/files/read-file.ts';
+import { replacementCheck } from '../../lib/files/replaced-file.ts';
+import { replaceUserFile } from '../replace-file.ts';
+import { readNamed } from '../run-command.ts';
+import { refused } from './changes.ts';
+import { PolicyDocument } from './document.ts';
+import { withEditLock } from './edit-lock.ts';
 
 /** The part of the size limit from which an edit warns. */
 const NEARLY_FULL = 0.9;
@@ -39,7 +39,7 @@ interface EditOptions {
   readonly givenUp?: number | undefined;
 }
 
-const stored = () => import('./stored.js');
+const stored = () => import('./stored.ts');
 
 /** @param place the path of a file, or the URL of a database */
 export async function loadPolicy(place: string): Promise<PolicyDocument> {

@@ -2,7 +2,7 @@
 // library parses all that it is given, so it gets only the lines around a change.
 import { randomUUID } from 'node:crypto';
 import { applyEdits, format, type FormattingOptions, modify } from 'jsonc-parser';
-import { type JsonMember, jsonMembers } from '../../lib/encoding/json-member.js';
+import { type JsonMember, jsonMembers } from '../../lib/encoding/json-member.ts';
 
 export type Path = readonly string[];
 

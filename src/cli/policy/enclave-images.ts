@@ -1,6 +1,6 @@
 // An enclave chooses its application id, and only its image is measured. So it gets the keys of every entry that lists that image.
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { refused } from './changes.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { refused } from './changes.ts';
 
 /** @throws CommandError REFUSED if the edit from `before` to `after` lets one more entry share an enclave's image */
 export function assertNoSharedEnclaveImage(before: PolicyParts, after: PolicyParts): void {

@@ -1,14 +1,14 @@
-import type { CommandResult } from '../command-result.js';
-import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
-import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
-import { stepsAfter } from '../shared/project/new-keys.js';
-import { firstSafeEpochOf, shownRoot } from './command.js';
-import { editKeys } from './new-keys.js';
-import { announcedPlace, type PolicyOptions, usage } from './options.js';
-import { edit, type EditResult } from './run-edit.js';
-import type { PolicyDocument } from './document.js';
-import { loadPolicy } from './edit.js';
-import { hasAllowedUnder, pastOfApp, readPast, versionsEverOf } from './past.js';
+import type { CommandResult } from '../command-result.ts';
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.ts';
+import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.ts';
+import { stepsAfter } from '../shared/project/new-keys.ts';
+import { firstSafeEpochOf, shownRoot } from './command.ts';
+import { editKeys } from './new-keys.ts';
+import { announcedPlace, type PolicyOptions, usage } from './options.ts';
+import { edit, type EditResult } from './run-edit.ts';
+import type { PolicyDocument } from './document.ts';
+import { loadPolicy } from './edit.ts';
+import { hasAllowedUnder, pastOfApp, readPast, versionsEverOf } from './past.ts';
 
 type AppOptions = PolicyOptions & { readonly appId: string };
 

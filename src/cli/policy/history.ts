@@ -1,13 +1,13 @@
 // `dstack policy history`. The changes are computed from the stored policies, so no editor can misreport them.
 import { hash } from 'node:crypto';
-import type { PolicyTable, StoredRevision } from '../../policy-service/database/policy-table.js';
-import { POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
-import { linesChanged } from '../../lib/config/watched-json-file.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
-import { changedLines } from './edit.js';
-import { documentOf, withTable } from './stored.js';
-import { databaseIn, storedDocument } from './transfer.js';
+import type { PolicyTable, StoredRevision } from '../../policy-service/database/policy-table.ts';
+import { POLICY_FORMAT } from '../../kms/policy/file/policy-format.ts';
+import { linesChanged } from '../../lib/config/watched-json-file.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
+import { changedLines } from './edit.ts';
+import { documentOf, withTable } from './stored.ts';
+import { databaseIn, storedDocument } from './transfer.ts';
 
 const USUAL_COUNT = 20;
 

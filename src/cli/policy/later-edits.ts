@@ -1,7 +1,7 @@
 // Compares a copy that has the lost revisions with what was done to the policy after its restore.
-import { type Allowed, confinementOf } from './confinement.js';
-import { type FileEdit, without } from './edit.js';
-import { epochsIn, isReached, type LaterLeak, leaksIn } from './later-epochs.js';
+import { type Allowed, confinementOf } from './confinement.ts';
+import { type FileEdit, without } from './edit.ts';
+import { epochsIn, isReached, type LaterLeak, leaksIn } from './later-epochs.ts';
 
 /** The lines that edits have added and a copy lacks, and those that they have removed and the copy allows. */
 export interface UndoneEdits extends Pick<FileEdit, 'added' | 'removed'> {

@@ -1,7 +1,7 @@
 // Stops a planned edit of the policy after which machines would no longer boot.
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
 import {
   composeFilesOf,
   KEEP_APP_EPOCH,
@@ -9,11 +9,11 @@ import {
   strandedVersions,
   strandingRefusal,
   unknownDisks,
-} from '../shared/project/new-keys.js';
-import { firstSafeEpochOf } from './command.js';
-import type { PolicyDocument } from './document.js';
-import type { PolicyOptions } from './options.js';
-import { edit } from './run-edit.js';
+} from '../shared/project/new-keys.ts';
+import { firstSafeEpochOf } from './command.ts';
+import type { PolicyDocument } from './document.ts';
+import type { PolicyOptions } from './options.ts';
+import { edit } from './run-edit.ts';
 
 /** Makes an edit unless it strands a machine. @param keep how the applications keep their keys */
 export function editKeys(

@@ -1,21 +1,21 @@
 // The options that the policy commands share, and the policy that they name.
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { isDatabaseUrl, readDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { orNull } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
+import { isDatabaseUrl, readDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
 import {
   type DevelopmentSystem,
   inDevelopmentShell,
   nearestFleetFile,
   selectedSystem,
   shellSystem,
-} from '../shared/development/system-file.js';
-import { readPolicyPlace } from '../shared/fleet-file/policy-places.js';
-import type { NewKeysOptions } from '../shared-options.js';
-import { readNamed } from '../run-command.js';
-import type { PlatformOptions } from './platforms.js';
+} from '../shared/development/system-file.ts';
+import { readPolicyPlace } from '../shared/fleet-file/policy-places.ts';
+import type { NewKeysOptions } from '../shared-options.ts';
+import { readNamed } from '../run-command.ts';
+import type { PlatformOptions } from './platforms.ts';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions extends PlatformOptions, NewKeysOptions {

@@ -1,9 +1,9 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { AppRules, PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { readManifest } from '../shared/development/folder.js';
-import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../shared/project/project.js';
-import { table } from '../table.js';
+import type { AppRules, PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { readManifest } from '../shared/development/folder.ts';
+import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../shared/project/project.ts';
+import { table } from '../table.ts';
 
 /** An empty one of these allows nothing. Other empty lists are the default. */
 const SHOWN_EMPTY = new Set([

@@ -1,9 +1,9 @@
 // What the revisions of a database say about the past. Unlike a saved audit log, it is the same for every operator.
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import type { StoredRevision } from '../../policy-service/database/policy-table.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { tryRead } from '../../lib/errors/format-error.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import type { StoredRevision } from '../../policy-service/database/policy-table.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { tryRead } from '../../lib/errors/format-error.ts';
 
 /** The epochs under which a version was allowed. */
 export interface PastVersion {
@@ -62,7 +62,7 @@ const hashesIn = (json: unknown): string[] =>
  */
 export async function readPast(place: string | null): Promise<PolicyPast | null> {
   if (place === null || !isDatabaseUrl(place)) return null;
-  const { withTable } = await import('./stored.js');
+  const { withTable } = await import('./stored.ts');
   return withTable(place, async (table) => {
     const past: PolicyPast = { apps: new Map(), leakedVersions: new Set(), isWhole: true };
     let oldest: StoredRevision | null = null;

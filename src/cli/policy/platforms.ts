@@ -2,23 +2,23 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.js';
-import { type Platform, PLATFORMS } from '../../attestation/tee-variant.js';
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { appPlatforms } from '../../kms/policy/file/platform-denial-reasons.js';
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
+import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.ts';
+import { type Platform, PLATFORMS } from '../../attestation/tee-variant.ts';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { appPlatforms } from '../../kms/policy/file/platform-denial-reasons.ts';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
 import {
   admitsAnyProject,
   ANYWHERE,
   namesPlatforms,
   placesBeyond,
   platformRulesIn,
-} from '../shared/project/platforms.js';
-import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.js';
-import { entryOf, refused } from './changes.js';
-import type { PolicyDocument } from './document.js';
-import type { FileEdit } from './edit.js';
+} from '../shared/project/platforms.ts';
+import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.ts';
+import { entryOf, refused } from './changes.ts';
+import type { PolicyDocument } from './document.ts';
+import type { FileEdit } from './edit.ts';
 
 export interface PlatformOptions {
   readonly platform?: readonly Platform[];

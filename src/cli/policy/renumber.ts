@@ -1,9 +1,9 @@
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { RECOVERY_GUIDE } from '../policy-recovery.js';
-import type { CommandResult } from '../command-result.js';
-import { announcedPlace, type PolicyOptions, usage } from './options.js';
-import { edit } from './run-edit.js';
-import { setRevision } from './edit.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { RECOVERY_GUIDE } from '../policy-recovery.ts';
+import type { CommandResult } from '../command-result.ts';
+import { announcedPlace, type PolicyOptions, usage } from './options.ts';
+import { edit } from './run-edit.ts';
+import { setRevision } from './edit.ts';
 
 /** `dstack policy renumber`. */
 export async function renumber(options: PolicyOptions & { readonly after?: number }): Promise<CommandResult> {

@@ -1,12 +1,12 @@
 // Carries out an edit that takes something out of the policy. A mistyped value must not pass for a revocation.
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { refused } from './changes.js';
-import { PolicyDocument } from './document.js';
-import type { FileEdit } from './edit.js';
-import { announcedPlace, type PolicyOptions } from './options.js';
-import { edit, type EditResult } from './run-edit.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { refused } from './changes.ts';
+import { PolicyDocument } from './document.ts';
+import type { FileEdit } from './edit.ts';
+import { announcedPlace, type PolicyOptions } from './options.ts';
+import { edit, type EditResult } from './run-edit.ts';
 
 interface Revocation {
   /** The values that the operator has named. */
@@ -40,7 +40,7 @@ export async function editRevoking(options: PolicyOptions, revocation: Revocatio
     });
   return attempt().catch(async (error: unknown) => {
     if (!(error instanceof NothingToRevoke) || !isDatabaseUrl(place)) throw error;
-    const { withTable } = await import('./stored.js');
+    const { withTable } = await import('./stored.ts');
     await withTable(place, async (table) => {
       for await (const { document } of table.history()) {
         // An earlier revision may lack the application, or have a mistake.

@@ -1,11 +1,11 @@
 // Carries out the change of a policy command, and reports it.
 import { dirname, join } from 'node:path';
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import type { CommandResult } from '../command-result.js';
-import { refused } from './changes.js';
-import type { PolicyDocument } from './document.js';
-import { changedLines, editPolicy, type FileEdit, sizeWarnings } from './edit.js';
-import { announcedPlace, policyIn, type PolicyOptions } from './options.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import type { CommandResult } from '../command-result.ts';
+import { refused } from './changes.ts';
+import type { PolicyDocument } from './document.ts';
+import { changedLines, editPolicy, type FileEdit, sizeWarnings } from './edit.ts';
+import { announcedPlace, policyIn, type PolicyOptions } from './options.ts';
 
 export const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
 

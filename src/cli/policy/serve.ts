@@ -1,9 +1,9 @@
-import { type PolicyService, startPolicyService } from '../../policy-service/policy-service.js';
-import { serve } from '../../daemon/serve.js';
-import { becomeService } from '../../daemon/service-process.js';
-import type { TcpPlace } from '../../http/listen/tcp.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
+import { type PolicyService, startPolicyService } from '../../policy-service/policy-service.ts';
+import { serve } from '../../daemon/serve.ts';
+import { becomeService } from '../../daemon/service-process.ts';
+import type { TcpPlace } from '../../http/listen/tcp.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
 
 export interface ServeOptions {
   readonly policy: string;

@@ -1,8 +1,8 @@
 // The id of a file that `dstack policy allow` is given, where no option has named the application.
-import { hex } from '../../lib/encoding/hex.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readAppCompose } from '../shared/project/project.js';
-import { neighboursOf } from '../shared/project/surroundings.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readAppCompose } from '../shared/project/project.ts';
+import { neighboursOf } from '../shared/project/surroundings.ts';
 
 const SEPARATE = 'have its owner run `dstack init --force --new-id` with their usual options';
 

@@ -1,17 +1,17 @@
 // A policy in a database, as the commands read and edit it.
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { readDatabaseUrl } from '../../policy-service/database/database-url.js';
+import { readDatabaseUrl } from '../../policy-service/database/database-url.ts';
 import {
   type NewestRevision,
   type NewRevision,
   NO_POLICY_YET,
   PolicyTable,
-} from '../../policy-service/database/policy-table.js';
-import { printable } from '../../lib/encoding/printable.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readNamed } from '../run-command.js';
-import { NoPolicyYet, PolicyDocument } from './document.js';
+} from '../../policy-service/database/policy-table.ts';
+import { printable } from '../../lib/encoding/printable.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readNamed } from '../run-command.ts';
+import { NoPolicyYet, PolicyDocument } from './document.ts';
 
 /** Milliseconds for which an edit is repeated while other editors are quicker. */
 const PATIENCE_MS = 120_000;

@@ -1,21 +1,21 @@
 // `dstack policy import` and `export`: between a file and a database.
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import type { NewestRevision, NewRevision, StoredRevision } from '../../policy-service/database/policy-table.js';
-import { extendedLineage } from '../../kms/policy/file/lineage.js';
-import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/authorization/revision.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
-import { replaceUserFile } from '../replace-file.js';
-import { readNamed } from '../run-command.js';
-import { shellWord } from '../shell-word.js';
-import { refused } from './changes.js';
-import { usage } from './options.js';
-import { PolicyDocument } from './document.js';
-import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.js';
-import { epochsIn, isReached, leakedWords } from './later-epochs.js';
-import type { UndoneEdits } from './later-edits.js';
-import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.js';
-import { undoneInDatabase } from './undone-edits.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.ts';
+import type { NewestRevision, NewRevision, StoredRevision } from '../../policy-service/database/policy-table.ts';
+import { extendedLineage } from '../../kms/policy/file/lineage.ts';
+import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/authorization/revision.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { CommandResult } from '../command-result.ts';
+import { replaceUserFile } from '../replace-file.ts';
+import { readNamed } from '../run-command.ts';
+import { shellWord } from '../shell-word.ts';
+import { refused } from './changes.ts';
+import { usage } from './options.ts';
+import { PolicyDocument } from './document.ts';
+import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.ts';
+import { epochsIn, isReached, leakedWords } from './later-epochs.ts';
+import type { UndoneEdits } from './later-edits.ts';
+import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.ts';
+import { undoneInDatabase } from './undone-edits.ts';
 
 export interface ImportOptions {
   readonly policy: string;

@@ -1,11 +1,11 @@
 // A restored database may have been edited. A copy with the lost revisions lacks those edits.
-import type { StoredRevision } from '../../policy-service/database/policy-table.js';
-import { isMadeFrom, lineageStart } from '../../kms/policy/file/lineage.js';
-import { readRevision, writeRevision } from '../../kms/authorization/revision.js';
-import { readNamed } from '../run-command.js';
-import { PolicyDocument } from './document.js';
-import { LaterEdits, type UndoneEdits } from './later-edits.js';
-import { withTable } from './stored.js';
+import type { StoredRevision } from '../../policy-service/database/policy-table.ts';
+import { isMadeFrom, lineageStart } from '../../kms/policy/file/lineage.ts';
+import { readRevision, writeRevision } from '../../kms/authorization/revision.ts';
+import { readNamed } from '../run-command.ts';
+import { PolicyDocument } from './document.ts';
+import { LaterEdits, type UndoneEdits } from './later-edits.ts';
+import { withTable } from './stored.ts';
 
 /**
  * The edits that the database has had since the last revision that it shares with `copy`, as far as the copy lacks them.

@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
-import { logLevelOption } from '../option-values.js';
-import type { RelayCommandOptions } from './run.js';
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { logLevelOption } from '../option-values.ts';
+import type { RelayCommandOptions } from './run.ts';
 
 const MORE_HELP = `
 Agents in enclaves name it in default.core.proxy. TLS ends in the enclave: the relay passes on
@@ -25,7 +25,7 @@ export function relayCommand(): Command {
     .addOption(logLevelOption('info'))
     .addHelpText('after', MORE_HELP)
     .action(async (options: RelayCommandOptions) => {
-      const { runRelay } = await import('./run.js');
+      const { runRelay } = await import('./run.ts');
       await runRelay(options);
     });
 }

@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { Socket } from 'node:net';
-import type { ProxyAddress } from '../../lib/config/proxy-address.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { openSocket } from '../../http/client/open-connection.js';
-import { placeSocketFile } from '../../http/listen/unix-socket-file.js';
-import type { OpenVsock } from '../../http/listen/vsock.js';
-import type { Log } from '../../lib/log/log.js';
+import type { ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { openSocket } from '../../http/client/open-connection.ts';
+import { placeSocketFile } from '../../http/listen/unix-socket-file.ts';
+import type { OpenVsock } from '../../http/listen/vsock.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 export interface RelayOptions {
   /** As the agents name it in `default.core.proxy`. */

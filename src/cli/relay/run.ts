@@ -1,10 +1,10 @@
-import { type Relay, startRelay } from './relay.js';
-import type { ProxyAddress } from '../../lib/config/proxy-address.js';
-import { loadNative } from '../../native/loader.js';
-import { listenOnVsock } from '../../native/vsock.js';
-import { serve } from '../../daemon/serve.js';
-import { becomeService } from '../../daemon/service-process.js';
-import { placeOf } from '../announcement.js';
+import { type Relay, startRelay } from './relay.ts';
+import type { ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { loadNative } from '../../native/loader.ts';
+import { listenOnVsock } from '../../native/vsock.ts';
+import { serve } from '../../daemon/serve.ts';
+import { becomeService } from '../../daemon/service-process.ts';
+import { placeOf } from '../announcement.ts';
 
 export interface RelayCommandOptions {
   readonly allow: readonly string[];

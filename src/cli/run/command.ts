@@ -1,9 +1,9 @@
-import { printable } from '../../lib/encoding/printable.js';
-import { ExecError, findProgram, protectMemory, replaceProcess } from '../../daemon/exec.js';
-import { BUILD_HELP } from '../../native/addon-path.js';
-import { withProgress } from '../progress.js';
-import { runCommand } from '../run-command.js';
-import { fetchVariables, type RunOptions } from './environment.js';
+import { printable } from '../../lib/encoding/printable.ts';
+import { ExecError, findProgram, protectMemory, replaceProcess } from '../../daemon/exec.ts';
+import { BUILD_HELP } from '../../native/addon-path.ts';
+import { withProgress } from '../progress.ts';
+import { runCommand } from '../run-command.ts';
+import { fetchVariables, type RunOptions } from './environment.ts';
 
 const complain = (line: string): void => void process.stderr.write(`dstack: ${printable(line)}\n`);
 

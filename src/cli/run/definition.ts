@@ -1,6 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { endpointOption, epochArgument, several } from '../option-values.js';
-import type { RunOptions } from './environment.js';
+import { endpointOption, epochArgument, several } from '../option-values.ts';
+import type { RunOptions } from './environment.ts';
 
 const MORE_HELP = `
 The program replaces this process, so signals and the exit status are its own. If it is not started:
@@ -29,7 +29,7 @@ export function runProgramCommand(): Command {
     .passThroughOptions()
     .addHelpText('after', MORE_HELP)
     .action(async (argv: [string, ...string[]], options: RunOptions) => {
-      const { runWithSecrets } = await import('./command.js');
+      const { runWithSecrets } = await import('./command.ts');
       await runWithSecrets(argv, options);
     });
 }

@@ -1,4 +1,4 @@
-import { CommandError } from '../../lib/errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
 
 /** Linux's MAX_ARG_STRLEN, for `NAME=value` with its NUL. */
 const MAX_ENTRY_BYTES = 131_072;

@@ -1,14 +1,14 @@
 import { dirname } from 'node:path';
-import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { DstackClient, DstackError } from '../../../sdk/typescript/src/index.js';
-import { MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.js';
-import { isVariableName, type Variables } from '../../lib/crypto/sealed-env/variables.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { askKey, epochOptionsText, type KeySource } from '../agent-client/ask-key.js';
-import { checkEntrySize } from './entry-size.js';
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.ts';
+import { DstackClient, DstackError } from '../../../sdk/typescript/src/index.ts';
+import { MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.ts';
+import { isVariableName, type Variables } from '../../lib/crypto/sealed-env/variables.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { askKey, epochOptionsText, type KeySource } from '../agent-client/ask-key.ts';
+import { checkEntrySize } from './entry-size.ts';
 
 export interface RunOptions extends KeySource {
   /** `VAR=name` each. */
@@ -57,7 +57,7 @@ export async function fetchVariables(options: RunOptions, say: (line: string) =>
 async function withAdvice(file: string, error: unknown): Promise<unknown> {
   if (!process.env['DSTACK_DEV_DIR'] || !(error instanceof DstackError) || error.code !== 'INVALID_ARGUMENT')
     return error;
-  const advice = await import('../shared/project/development-advice.js')
+  const advice = await import('../shared/project/development-advice.ts')
     .then(({ sealedFileAdvice }) => sealedFileAdvice(dirname(file)))
     .catch(() => null);
   return advice === null ? error : new CommandError('USAGE', `${error.message}\n${advice}`);
@@ -70,8 +70,8 @@ async function asComposeSets(
   warn: (warning: string) => void,
 ): Promise<Variables> {
   const [{ composeInside }, { environmentOf, environmentOfAny }] = await Promise.all([
-    import('../shared/compose/docker-compose.js'),
-    import('./service-environment.js'),
+    import('../shared/compose/docker-compose.ts'),
+    import('./service-environment.ts'),
   ]);
   const appCompose = await new DstackClient(endpoint).info().then(
     (info) => info.tcb_info.app_compose,

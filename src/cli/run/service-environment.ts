@@ -1,10 +1,10 @@
-import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import type { Services } from '../shared/compose/extends.js';
-import { hasVariable, interpolate, variablesIn } from '../shared/compose/template.js';
-import { assignmentsOf, type Table } from '../shared/compose/tree.js';
-import { listed } from '../shared/compose/warnings/application.js';
+import type { Variables } from '../../lib/crypto/sealed-env/variables.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import type { Services } from '../shared/compose/extends.ts';
+import { hasVariable, interpolate, variablesIn } from '../shared/compose/template.ts';
+import { assignmentsOf, type Table } from '../shared/compose/tree.ts';
+import { listed } from '../shared/compose/warnings/application.ts';
 
 // What the measured Compose file makes of sealed values: it may rename them, join them, or fix a name for one service.
 

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { limitAgentHeap } from '../../daemon/heap-limits.js';
-import { logLevelOption, optionValue } from '../option-values.js';
-import type { SimulatorOptions, TcpAddress } from './run.js';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { limitAgentHeap } from '../../daemon/heap-limits.ts';
+import { logLevelOption, optionValue } from '../option-values.ts';
+import type { SimulatorOptions, TcpAddress } from './run.ts';
 
 const RECORDING = 'folder with appkeys.json, app-compose.json, sys-config.json and attestation.bin';
 const SOCKETS = 'folder for dstack.sock, tappd.sock, external.sock and guest.sock';
@@ -25,7 +25,7 @@ export function simulatorCommand(): Command {
     .addOption(logLevelOption('warn'))
     .action(async (options: SimulatorOptions) => {
       await limitAgentHeap();
-      const { runSimulator } = await import('./run.js');
+      const { runSimulator } = await import('./run.ts');
       const config = options.config ?? (existsSync('dstack.toml') ? 'dstack.toml' : undefined);
       await runSimulator({ ...options, config });
     });

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageFolder } from '../../lib/files/build-version.js';
-import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
-import { readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
-import { mergeDocuments } from '../../lib/config/merge.js';
-import type { Listener } from '../../http/listen/listener.js';
-import { type AgentOverrides, createGuestAgentApp } from '../../app/agent/guest-agent.js';
+import { packageFolder } from '../../lib/files/build-version.ts';
+import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.ts';
+import { readConfigFiles, sourceOf } from '../../lib/config/config-files.ts';
+import { mergeDocuments } from '../../lib/config/merge.ts';
+import type { Listener } from '../../http/listen/listener.ts';
+import { type AgentOverrides, createGuestAgentApp } from '../../app/agent/guest-agent.ts';
 
 /** Options of `dstack simulator`. */
 export interface FixtureSimulatorOptions {

@@ -1,11 +1,11 @@
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { basename } from 'node:path';
-import { requireSecp256k1Binding } from '../../lib/crypto/secp256k1-choice.js';
-import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.js';
-import { serve } from '../../daemon/serve.js';
-import { becomeService } from '../../daemon/service-process.js';
-import { curlOf } from '../announcement.js';
+import { requireSecp256k1Binding } from '../../lib/crypto/secp256k1-choice.ts';
+import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.ts';
+import { serve } from '../../daemon/serve.ts';
+import { becomeService } from '../../daemon/service-process.ts';
+import { curlOf } from '../announcement.ts';
 
 export interface TcpAddress {
   readonly host: string;

@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { limitVerifierHeap } from '../../daemon/heap-limits.js';
-import { logLevelOption } from '../option-values.js';
-import type { VerifierOptions } from './run.js';
+import { limitVerifierHeap } from '../../daemon/heap-limits.ts';
+import { logLevelOption } from '../option-values.ts';
+import type { VerifierOptions } from './run.ts';
 
 interface Options extends VerifierOptions {
   readonly verify?: string;
@@ -33,12 +33,12 @@ function portArgument(text: string): number {
 
 async function act({ verify, verifyCert, ...given }: Options, command: Command): Promise<void> {
   if (verifyCert !== undefined) command.error('error: in place of --verify-cert, run: dstack verify --online <file>');
-  const { rustLogLevel } = await import('../../daemon/rust-log.js');
+  const { rustLogLevel } = await import('../../daemon/rust-log.ts');
   const isGiven = command.getOptionValueSource('logLevel') !== 'default';
   const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? given.logLevel;
   const options = { ...given, logLevel: level };
   if (verify === undefined) await limitVerifierHeap();
-  const { runVerifier, verifyOnce } = await import('./run.js');
+  const { runVerifier, verifyOnce } = await import('./run.ts');
   if (verify === undefined) await runVerifier(options);
   else process.exitCode = (await verifyOnce(verify, options)) ? 0 : 1;
 }

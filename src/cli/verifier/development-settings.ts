@@ -1,9 +1,9 @@
 import { basename } from 'node:path';
-import { readRoot } from '../../attestation/roots/given-roots.js';
-import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { developmentSystem } from '../shared/development/system-file.js';
+import { readRoot } from '../../attestation/roots/given-roots.ts';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.ts';
+import { readConfiguredFile } from '../../lib/config/load-file.ts';
+import { developmentSystem } from '../shared/development/system-file.ts';
 
 /**
  * For `dstack verifier --dev`: the settings that trust what `dstack verify --dev` trusts, and the roots of the simulated

@@ -1,16 +1,16 @@
 import { writeFile } from 'node:fs/promises';
-import { createVerifierServices, type VerifierOverrides } from '../../app/verifier/services.js';
-import { startVerifier } from '../../app/verifier/verifier.js';
-import { serve } from '../../daemon/serve.js';
-import { becomeService, type ServiceProcess } from '../../daemon/service-process.js';
-import { startTracing } from '../../daemon/telemetry/tracing.js';
-import type { Listener } from '../../http/listen/listener.js';
-import { mergeDocuments } from '../../lib/config/merge.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { parseVerifierConfig, readVerifierConfig, type VerifierConfig } from '../../verifier/config/verifier-config.js';
-import { upstreamVerify } from '../../verifier/handlers/upstream-verify.js';
-import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
-import { curlOf, placeOf } from '../announcement.js';
+import { createVerifierServices, type VerifierOverrides } from '../../app/verifier/services.ts';
+import { startVerifier } from '../../app/verifier/verifier.ts';
+import { serve } from '../../daemon/serve.ts';
+import { becomeService, type ServiceProcess } from '../../daemon/service-process.ts';
+import { startTracing } from '../../daemon/telemetry/tracing.ts';
+import type { Listener } from '../../http/listen/listener.ts';
+import { mergeDocuments } from '../../lib/config/merge.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { parseVerifierConfig, readVerifierConfig, type VerifierConfig } from '../../verifier/config/verifier-config.ts';
+import { upstreamVerify } from '../../verifier/handlers/upstream-verify.ts';
+import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.ts';
+import { curlOf, placeOf } from '../announcement.ts';
 
 export interface VerifierOptions {
   /** Configuration, or missing for the default file or none. */
@@ -72,7 +72,7 @@ async function prepare(
   log.info({ files, variables: variables.used }, `configuration: ${files.join(', ') || 'no file'}`);
   for (const error of errors) log.warn({}, `mistake in the configuration: ${error}`);
   if (variables.unused.length > 0) log.warn({ variables: variables.unused }, 'these variables name no setting');
-  const simulated = dev ? (await import('./development-settings.js')).developmentVerifier() : null;
+  const simulated = dev ? (await import('./development-settings.ts')).developmentVerifier() : null;
   const settings = { ...simulated?.settings, ...(port === undefined ? {} : { port }) };
   return {
     config: parseVerifierConfig({ ...document, value: mergeDocuments(document.value, settings) }),

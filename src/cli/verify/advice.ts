@@ -1,10 +1,10 @@
 // The command's words for what to do after a refusal.
-import { NotUnderRoot } from '../../attestation/evidence-path.js';
-import { QuoteWithoutTpm } from '../../attestation/launch/refusals.js';
-import { checkOf, isSevSnp } from '../../attestation/verdict/check.js';
-import type { InputNames } from '../../attestation/verdict/input-names.js';
-import { GpusNotBound } from '../../attestation/verdict/unbound-gpus.js';
-import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import { NotUnderRoot } from '../../attestation/evidence-path.ts';
+import { QuoteWithoutTpm } from '../../attestation/launch/refusals.ts';
+import { checkOf, isSevSnp } from '../../attestation/verdict/check.ts';
+import type { InputNames } from '../../attestation/verdict/input-names.ts';
+import { GpusNotBound } from '../../attestation/verdict/unbound-gpus.ts';
+import type { EvidenceVerdict } from '../../attestation/verdict/verdict.ts';
 
 export const OPTION_NAMES: InputNames = {
   code: '--expect <file> or --compose <file>',

@@ -1,10 +1,10 @@
-import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import type { EvidenceVerdict } from '../../attestation/verdict/verdict.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
 
 type Change = readonly [description: string, apply: (text: string) => string];
 

@@ -1,9 +1,9 @@
 import { Command, Option } from 'commander';
-import { PLATFORMS } from '../../attestation/tee-variant.js';
-import { addPlaceOptions, type OnlineOptions, placesOf } from '../shared-options.js';
-import { chainAddress, once, several, wholeNumber } from '../option-values.js';
-import { terminalIo } from '../terminal-io.js';
-import type { VerifyCommandOptions } from './command.js';
+import { PLATFORMS } from '../../attestation/tee-variant.ts';
+import { addPlaceOptions, type OnlineOptions, placesOf } from '../shared-options.ts';
+import { chainAddress, once, several, wholeNumber } from '../option-values.ts';
+import { terminalIo } from '../terminal-io.ts';
+import type { VerifyCommandOptions } from './command.ts';
 
 /** As they come from the command line. */
 interface VerifyOptions extends OnlineOptions, Partial<Omit<VerifyCommandOptions, 'online'>> {
@@ -112,8 +112,8 @@ export function verifyCommand(): Command {
     .addHelpText('after', MORE_HELP)
     .action(async (file: string, options: VerifyOptions) => {
       const [{ runVerify }, { isUrl }] = await Promise.all([
-        import('./command.js'),
-        import('../../attestation/verdict/judge-url.js'),
+        import('./command.ts'),
+        import('../../attestation/verdict/judge-url.ts'),
       ]);
       // With a URL, the command uses the network anyway.
       const online = options.online || (isUrl(file) && options.collateral === undefined) ? placesOf(options) : null;

@@ -1,4 +1,4 @@
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
 
 /** GPUs of one machine are at most 16; the limit only catches typing errors. */
 const MAX_COUNT = 64;

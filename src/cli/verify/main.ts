@@ -1,7 +1,7 @@
 // `dstack verify` without the other commands: the npm package has it as a bundle of its own, which starts faster.
-import { applyHabits, rootCommand } from '../root-command.js';
-import { runProgram } from '../run-program.js';
-import { verifyCommand } from './definition.js';
+import { applyHabits, rootCommand } from '../root-command.ts';
+import { runProgram } from '../run-program.ts';
+import { verifyCommand } from './definition.ts';
 
 const program = rootCommand().addCommand(verifyCommand());
 applyHabits(program);

@@ -1,11 +1,11 @@
-import { readGcpProject } from '../../attestation/platform-rules.js';
-import { PLATFORMS } from '../../attestation/tee-variant.js';
-import type { Expected } from '../../attestation/verdict/options.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { readEnum } from '../../lib/encoding/enum.js';
-import { readHex } from '../../lib/encoding/hex.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { readOption } from '../command-io.js';
+import { readGcpProject } from '../../attestation/platform-rules.ts';
+import { PLATFORMS } from '../../attestation/tee-variant.ts';
+import type { Expected } from '../../attestation/verdict/options.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { readEnum } from '../../lib/encoding/enum.ts';
+import { readHex } from '../../lib/encoding/hex.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { readOption } from '../command-io.ts';
 
 /** Options that say what the evidence should be of; null or absent for one that was not given. */
 export interface ExpectedOptions {

@@ -1,13 +1,13 @@
-import { gpuFacts } from '../../attestation/verdict/gpu-facts.js';
-import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.js';
-import type { Check, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { printable, printableJson } from '../../lib/encoding/printable.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { table } from '../table.js';
-import { adviceOn, type Asked } from './advice.js';
-import type { ContractReport } from './contract/report.js';
+import { gpuFacts } from '../../attestation/verdict/gpu-facts.ts';
+import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.ts';
+import type { Check, EvidenceVerdict } from '../../attestation/verdict/verdict.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { printable, printableJson } from '../../lib/encoding/printable.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { table } from '../table.ts';
+import { adviceOn, type Asked } from './advice.ts';
+import type { ContractReport } from './contract/report.ts';
 
 /** One object on one line. */
 export function verdictJson(judgement: DetailedVerdict, hint: string | null, contract: ContractReport | null): string {

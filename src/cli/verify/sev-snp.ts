@@ -1,9 +1,9 @@
-import { readAmdFile } from '../../attestation/sev-snp/given-files.js';
-import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
-import type { JudgeOptions } from '../../attestation/verdict/options.js';
-import { MAX_SNP_REQUIREMENTS_BYTES } from '../../lib/encoding/file-sizes.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { type CommandIo, readContent, readInput } from '../command-io.js';
+import { readAmdFile } from '../../attestation/sev-snp/given-files.ts';
+import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.ts';
+import type { JudgeOptions } from '../../attestation/verdict/options.ts';
+import { MAX_SNP_REQUIREMENTS_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { type CommandIo, readContent, readInput } from '../command-io.ts';
 
 export interface SnpCommandOptions {
   /** Files of a VCEK or VLEK, AMD's chain and its revocation list. */

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { QuoteLimits } from '../../attester/quote-admission.js';
+import type { QuoteLimits } from '../../attester/quote-admission.ts';
 
 const PER_PEER = 32;
 

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
-import { camelCased, pathValue } from '../../lib/config/values.js';
-import { AUDIENCE } from '../../lib/crypto/jwt-svid.js';
+import { camelCased, pathValue } from '../../lib/config/values.ts';
+import { AUDIENCE } from '../../lib/crypto/jwt-svid.ts';
 
 const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/i;
 const MAX_DNS_NAME = 253;

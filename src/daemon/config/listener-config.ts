@@ -1,7 +1,7 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
-import { isLoopback } from '../../lib/encoding/loopback.js';
-import { readPath } from '../../lib/files/path.js';
+import { isLoopback } from '../../lib/encoding/loopback.ts';
+import { readPath } from '../../lib/files/path.ts';
 
 /** Where a listener binds (notes/guest-agent.md section 2). */
 export type BindAddress =

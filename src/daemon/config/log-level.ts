@@ -1,4 +1,4 @@
-import { readEnum } from '../../lib/encoding/enum.js';
+import { readEnum } from '../../lib/encoding/enum.ts';
 
 const LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'];
 /** Names in files of upstream dstack. */

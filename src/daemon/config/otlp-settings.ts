@@ -1,4 +1,4 @@
-import { ConfigError } from '../../lib/errors/config-error.js';
+import { ConfigError } from '../../lib/errors/config-error.ts';
 
 /** Where traces go. */
 export interface OtlpSettings {

@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { readSubnet, type Subnet } from '../../lib/encoding/subnet.js';
-import { textValue } from '../../lib/config/values.js';
+import { readSubnet, type Subnet } from '../../lib/encoding/subnet.ts';
+import { textValue } from '../../lib/config/values.ts';
 
 export interface ProxyProtocolConfig {
   /** Connections from these addresses begin with a PROXY protocol header; absent when the protocol is off. */

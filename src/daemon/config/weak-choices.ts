@@ -1,4 +1,4 @@
-import type { Log } from '../../lib/log/log.js';
+import type { Log } from '../../lib/log/log.ts';
 
 /** The settings that apply, from a table of each setting and whether it does. */
 export function chosen<Name extends string>(settings: Readonly<Record<Name, boolean>>): Name[] {

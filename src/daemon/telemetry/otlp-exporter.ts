@@ -1,14 +1,14 @@
 import { type ExportResult, ExportResultCode } from '@opentelemetry/core';
 import { JsonTraceSerializer, ProtobufTraceSerializer } from '@opentelemetry/otlp-transformer';
 import type { ReadableSpan, SpanExporter } from '@opentelemetry/sdk-trace';
-import { HttpClient, type HttpResponse } from '../../http/client/client.js';
-import { isCertificateRefused, NoResponse } from '../../http/client/failures.js';
-import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
-import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
-import { retryAfterMs } from '../../lib/encoding/retry-after.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { Log } from '../../lib/log/log.js';
-import type { OtlpSettings } from '../config/otlp-settings.js';
+import { HttpClient, type HttpResponse } from '../../http/client/client.ts';
+import { isCertificateRefused, NoResponse } from '../../http/client/failures.ts';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.ts';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.ts';
+import { retryAfterMs } from '../../lib/encoding/retry-after.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { OtlpSettings } from '../config/otlp-settings.ts';
 
 const ENCODINGS = {
   'http/protobuf': { serializer: ProtobufTraceSerializer, contentType: 'application/x-protobuf' },

@@ -12,12 +12,12 @@ import {
   TraceIdRatioBasedSampler,
   TracerProvider,
 } from '@opentelemetry/sdk-trace';
-import type { TraceSettings } from '../config/otlp-settings.js';
-import { buildVersion } from '../../lib/files/build-version.js';
-import { PROBES } from '../../http/call-log.js';
-import type { Log } from '../../lib/log/log.js';
-import type { Tracer } from '../../lib/log/trace.js';
-import { OtlpExporter } from './otlp-exporter.js';
+import type { TraceSettings } from '../config/otlp-settings.ts';
+import { buildVersion } from '../../lib/files/build-version.ts';
+import { PROBES } from '../../http/call-log.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { Tracer } from '../../lib/log/trace.ts';
+import { OtlpExporter } from './otlp-exporter.ts';
 
 /** The OpenTelemetry SDK without automatic instrumentation, which would record URLs, and so key names. */
 export function otlpTracer(

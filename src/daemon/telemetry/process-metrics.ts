@@ -1,4 +1,4 @@
-import { gauge, type Metric } from '../../lib/metrics/metric.js';
+import { gauge, type Metric } from '../../lib/metrics/metric.ts';
 
 /** The main process metrics under prom-client's names, for the agent, which has no memory for that library. */
 export function basicProcessMetrics(): readonly Metric[] {

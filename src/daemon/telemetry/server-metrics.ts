@@ -1,8 +1,8 @@
-import type { Shares, SharesUsage, WatchShares } from '../../http/caller/shares.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
-import type { Audit, AuditRecord } from '../../http/audit-record.js';
-import { DurationHistogram } from '../../lib/metrics/duration-histogram.js';
-import type { Metric, Sample } from '../../lib/metrics/metric.js';
+import type { Shares, SharesUsage, WatchShares } from '../../http/caller/shares.ts';
+import type { BuildVersion } from '../../lib/files/build-version.ts';
+import type { Audit, AuditRecord } from '../../http/audit-record.ts';
+import { DurationHistogram } from '../../lib/metrics/duration-histogram.ts';
+import type { Metric, Sample } from '../../lib/metrics/metric.ts';
 
 interface Count {
   readonly labels: { readonly method: string; readonly protocol: string; readonly code: string };

@@ -1,8 +1,8 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { otlpSettings } from '../config/otlp-settings.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { Log } from '../../lib/log/log.js';
-import { useTracer } from '../../lib/log/trace.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { otlpSettings } from '../config/otlp-settings.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { useTracer } from '../../lib/log/trace.ts';
 
 /** Milliseconds that a stopping process waits for the collector. */
 const FLUSH_MS = 2_000;
@@ -15,7 +15,7 @@ export async function startTracing(serviceName: string, log: Log): Promise<() =>
   try {
     const settings = otlpSettings(process.env);
     if (settings !== null) {
-      const { tracer, shutdown } = (await import('./otlp-tracer.js')).otlpTracer(serviceName, settings, log);
+      const { tracer, shutdown } = (await import('./otlp-tracer.ts')).otlpTracer(serviceName, settings, log);
       useTracer(tracer);
       log.info({ collector: new URL(settings.url).origin }, 'exporting traces');
       return async () => {

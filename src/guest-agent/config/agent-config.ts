@@ -1,32 +1,32 @@
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { packageFolder } from '../../lib/files/build-version.js';
-import { certificateHosts } from '../../verifier/config/certificate-hosts.js';
-import { collateralKeys, withCollateralCache } from '../../verifier/config/collateral-config.js';
-import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
-import { externalAccessTable } from './external-access-config.js';
+import { packageFolder } from '../../lib/files/build-version.ts';
+import { certificateHosts } from '../../verifier/config/certificate-hosts.ts';
+import { collateralKeys, withCollateralCache } from '../../verifier/config/collateral-config.ts';
+import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.ts';
+import { externalAccessTable } from './external-access-config.ts';
 import {
   checkProxyProtocol,
   proxyProtocolKeys,
   withTrustedProxies,
-} from '../../daemon/config/proxy-protocol-config.js';
-import { agentIdentityTable } from '../../daemon/config/identity-config.js';
+} from '../../daemon/config/proxy-protocol-config.ts';
+import { agentIdentityTable } from '../../daemon/config/identity-config.ts';
 import {
   checkLocal,
   type ListenerConfig,
   listenerSchema,
   networkKeys,
   parseBindAddress,
-} from '../../daemon/config/listener-config.js';
-import { parseConfig } from '../../lib/config/load-file.js';
-import { readLogLevel } from '../../daemon/config/log-level.js';
-import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
-import { amdKdsUrlOrBlank, replacesRoots, rootCaTable } from '../../verifier/config/root-ca-config.js';
-import { simulatorOf, simulatorTable } from './simulator-config.js';
-import { socketsList } from './sockets-config.js';
-import { ignored, refuseRemoved, type RemovedSetting } from '../../lib/config/unsupported.js';
-import { camelCased, hexTextOrBlank, pathValue, textValue } from '../../lib/config/values.js';
-import { checkPccsPins } from '../../verifier/config/pccs-url.js';
+} from '../../daemon/config/listener-config.ts';
+import { parseConfig } from '../../lib/config/load-file.ts';
+import { readLogLevel } from '../../daemon/config/log-level.ts';
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { amdKdsUrlOrBlank, replacesRoots, rootCaTable } from '../../verifier/config/root-ca-config.ts';
+import { simulatorOf, simulatorTable } from './simulator-config.ts';
+import { socketsList } from './sockets-config.ts';
+import { ignored, refuseRemoved, type RemovedSetting } from '../../lib/config/unsupported.ts';
+import { camelCased, hexTextOrBlank, pathValue, textValue } from '../../lib/config/values.ts';
+import { checkPccsPins } from '../../verifier/config/pccs-url.ts';
 
 /** The checked configuration of the Guest Agent; paths are as written. A listener that is switched off is null. */
 export type AgentConfig = ReturnType<typeof parseAgentConfig>;

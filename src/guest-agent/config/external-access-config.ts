@@ -1,8 +1,8 @@
 import { z } from 'zod';
-import { SCOPES } from '../../http/caller/scope.js';
-import { parseConfig } from '../../lib/config/load-file.js';
-import { camelCased, hexValue } from '../../lib/config/values.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { SCOPES } from '../../http/caller/scope.ts';
+import { parseConfig } from '../../lib/config/load-file.ts';
+import { camelCased, hexValue } from '../../lib/config/values.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
 
 /** Who may ask the external listener for what. */
 export type ExternalAccess = ReturnType<typeof accessOf>;

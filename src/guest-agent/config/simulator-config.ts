@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { SNP_REPORT_VERSIONS } from '../../attestation/sev-snp/report.js';
-import { ignored } from '../../lib/config/unsupported.js';
-import { camelCased, hexTextOrBlank, pathValue } from '../../lib/config/values.js';
+import { SNP_REPORT_VERSIONS } from '../../attestation/sev-snp/report.ts';
+import { ignored } from '../../lib/config/unsupported.ts';
+import { camelCased, hexTextOrBlank, pathValue } from '../../lib/config/values.ts';
 
 const USE_ATTESTATION_FILE =
   'replaced by default.core.simulator.attestation_file, a recorded attestation, which the simulator does not need';

@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { bindAddress, checkLocal, networkKeys, port, socketMode } from '../../daemon/config/listener-config.js';
-import { GUEST_METHODS, SOCKET_GROUPS } from '../handlers/socket-groups.js';
+import { bindAddress, checkLocal, networkKeys, port, socketMode } from '../../daemon/config/listener-config.ts';
+import { GUEST_METHODS, SOCKET_GROUPS } from '../handlers/socket-groups.ts';
 
 export type LimitedSocket = z.infer<typeof socketsList>[number];
 

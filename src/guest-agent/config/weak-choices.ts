@@ -1,7 +1,7 @@
-import { isLocal, type ListenerConfig } from '../../daemon/config/listener-config.js';
-import { acceptsOutdated, chosen } from '../../daemon/config/weak-choices.js';
-import type { AgentConfig } from './agent-config.js';
-import { attestsWithoutKeys, servesApplication } from './sockets-config.js';
+import { isLocal, type ListenerConfig } from '../../daemon/config/listener-config.ts';
+import { acceptsOutdated, chosen } from '../../daemon/config/weak-choices.ts';
+import type { AgentConfig } from './agent-config.ts';
+import { attestsWithoutKeys, servesApplication } from './sockets-config.ts';
 
 const isOnNetwork = (listener: ListenerConfig | null): boolean => listener !== null && !isLocal(listener.address);
 

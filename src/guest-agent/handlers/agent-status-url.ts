@@ -1,15 +1,15 @@
-import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import type { Scope } from '../../http/caller/scope.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import type { AppCompose } from '../app-compose.js';
-import type { GetAttestationPage } from '../attestation-page.js';
-import type { ContainerSummary } from '../containers.js';
-import type { Health } from '../health.js';
-import type { InstanceInfo } from '../info.js';
-import type { SystemFigures } from '../machine.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { jsonResponse } from '../../http/rest/json-response.js';
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.ts';
+import type { Scope } from '../../http/caller/scope.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import type { AppCompose } from '../app-compose.ts';
+import type { GetAttestationPage } from '../attestation-page.ts';
+import type { ContainerSummary } from '../containers.ts';
+import type { Health } from '../health.ts';
+import type { InstanceInfo } from '../info.ts';
+import type { SystemFigures } from '../machine.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { jsonResponse } from '../../http/rest/json-response.ts';
 
 export interface AgentStatusOptions {
   /** Without what `public_tcbinfo` hides. */

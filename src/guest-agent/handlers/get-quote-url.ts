@@ -1,10 +1,10 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { Quoter, QuoteAnswer } from '../quote.js';
-import { statementOf } from '../statement.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { evidenceOptions } from '../../http/evidence-options.js';
-import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
-import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { Quoter, QuoteAnswer } from '../quote.ts';
+import { statementOf } from '../statement.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { evidenceOptions } from '../../http/evidence-options.ts';
+import { base64Text, jsonResponse } from '../../http/rest/json-response.ts';
+import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.ts';
 
 const PARAMETERS = ['report_data', 'challenge', 'encoding'];
 

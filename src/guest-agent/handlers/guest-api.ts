@@ -1,13 +1,13 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { type GpuTelemetrySchema, GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import type { Peer } from '../../http/caller/caller.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Containers } from '../containers.js';
-import type { GpuSample } from '../gpu-sampler.js';
-import type { InstanceInfo } from '../info.js';
-import type { Machine, SystemFigures } from '../machine.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { type GpuTelemetrySchema, GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import type { Peer } from '../../http/caller/caller.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Containers } from '../containers.ts';
+import type { GpuSample } from '../gpu-sampler.ts';
+import type { InstanceInfo } from '../info.ts';
+import type { Machine, SystemFigures } from '../machine.ts';
+import type { BuildVersion } from '../../lib/files/build-version.ts';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
 
 export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'readNetwork'> {
   /** Instance information without what `public_tcbinfo` hides: the host is just another unauthenticated client. */

@@ -1,15 +1,15 @@
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import type { EpochDomainKeys } from '../epoch-keys.js';
-import { attestMachine } from '../attest-machine.js';
-import { attestGpu } from '../gpu-evidence.js';
-import { infoMessageV1 } from './instance.js';
-import { assertNamed, EPOCH_NUMBERS } from './key-name.js';
-import { scheduled } from './scheduled.js';
-import type { GuestAgentDependencies } from './guest-agent.js';
-import { evidenceOptions } from '../../http/evidence-options.js';
-import { anonymous, type Served } from '../../http/rpcs.js';
-import { type AgentRows, type InGroup, keyResponse, serveRows } from './rows.js';
-import { wantedCertificate } from './wanted-certificate.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import type { EpochDomainKeys } from '../epoch-keys.ts';
+import { attestMachine } from '../attest-machine.ts';
+import { attestGpu } from '../gpu-evidence.ts';
+import { infoMessageV1 } from './instance.ts';
+import { assertNamed, EPOCH_NUMBERS } from './key-name.ts';
+import { scheduled } from './scheduled.ts';
+import type { GuestAgentDependencies } from './guest-agent.ts';
+import { evidenceOptions } from '../../http/evidence-options.ts';
+import { anonymous, type Served } from '../../http/rpcs.ts';
+import { type AgentRows, type InGroup, keyResponse, serveRows } from './rows.ts';
+import { wantedCertificate } from './wanted-certificate.ts';
 
 export interface GuestV1Dependencies extends Pick<
   GuestAgentDependencies,

@@ -1,7 +1,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { InfoResponseSchema } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import type { AppInfoSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { InstanceInfo } from '../info.js';
+import type { InfoResponseSchema } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import type { AppInfoSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { InstanceInfo } from '../info.ts';
 
 type SharedInfo = Omit<MessageInitShape<typeof InfoResponseSchema>, '$typeName' | 'composeHash' | 'appCompose'>;
 

@@ -1,5 +1,5 @@
-import type { CallContext, MethodOptions } from '../../http/method.js';
-import { missingName } from '../../http/unread-data.js';
+import type { CallContext, MethodOptions } from '../../http/method.ts';
+import { missingName } from '../../http/unread-data.ts';
 
 /** Both projects added `root_epoch` and `app_epoch` to `GetKey`, and generated clients depend on each one's numbers. */
 export const EPOCH_NUMBERS = {

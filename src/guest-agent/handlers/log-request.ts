@@ -1,7 +1,7 @@
 import { StringDecoder } from 'node:string_decoder';
 import { stripVTControlCharacters } from 'node:util';
-import type { LogQuery, LogRenderer } from '../containers.js';
-import type { PlainResponse } from '../../http/rest/plain-route.js';
+import type { LogQuery, LogRenderer } from '../containers.ts';
+import type { PlainResponse } from '../../http/rest/plain-route.ts';
 
 /** A request for a log: which part of it, and in which form. */
 export interface LogRequest extends LogQuery {

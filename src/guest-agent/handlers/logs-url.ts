@@ -1,9 +1,9 @@
-import { rateLimitKey } from '../../http/caller/peer-key.js';
-import { Shares } from '../../http/caller/shares.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Containers } from '../containers.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { logRefusal, parseLogRequest } from './log-request.js';
+import { rateLimitKey } from '../../http/caller/peer-key.ts';
+import { Shares } from '../../http/caller/shares.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Containers } from '../containers.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { logRefusal, parseLogRequest } from './log-request.ts';
 
 const PATH = '/logs/';
 

@@ -1,14 +1,14 @@
 import type { DescService } from '@bufbuild/protobuf';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
-import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
-import type { PrpcMount } from '../../http/handler-options.js';
-import { GUEST_AGENT_ROWS } from './guest-agent.js';
-import { type OnV0, statedByMethod } from './rows.js';
-import { WORKER_ROWS } from './worker.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.ts';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import type { PrpcMount } from '../../http/handler-options.ts';
+import { GUEST_AGENT_ROWS } from './guest-agent.ts';
+import { type OnV0, statedByMethod } from './rows.ts';
+import { WORKER_ROWS } from './worker.ts';
 
 /**
  * Clients find out whether an agent has a generation by calling it: 404 with `Service not found` says that the

@@ -1,6 +1,6 @@
-import { parseHex } from '../../lib/encoding/hex.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { askedIn, isDemand, normalizedName } from '../../http/unread-data.js';
+import { parseHex } from '../../lib/encoding/hex.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { askedIn, isDemand, normalizedName } from '../../http/unread-data.ts';
 
 /** Longest hex text of any parameter of a documented URL: twice the largest field, and a prefix. */
 const MAX_HEX = 4096;

@@ -1,10 +1,10 @@
 // The rows of the agent's versioned APIs are constants, because the configuration and the mounts read them before any
 // dependency exists. A row states where its method is offered, and `rpc` makes its handler.
-import type { PathKey } from '../epoch-keys.js';
+import type { PathKey } from '../epoch-keys.ts';
 import type { DescService } from '@bufbuild/protobuf';
-import type { Scope } from '../../http/caller/scope.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { type notServed, type Rpcs, rpcs, type Served } from '../../http/rpcs.js';
+import type { Scope } from '../../http/caller/scope.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { type notServed, type Rpcs, rpcs, type Served } from '../../http/rpcs.ts';
 
 export interface InGroup {
   /**

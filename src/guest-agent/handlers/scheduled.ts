@@ -1,6 +1,6 @@
 import type { DescMessage } from '@bufbuild/protobuf';
-import type { UnaryHandler } from '../../http/method.js';
-import type { CallSize, CallScheduler } from '../../lib/async/call-scheduler.js';
+import type { UnaryHandler } from '../../http/method.ts';
+import type { CallSize, CallScheduler } from '../../lib/async/call-scheduler.ts';
 
 /**
  * Queues the handler behind the other expensive calls of the process. It is skipped if the client has gone or its

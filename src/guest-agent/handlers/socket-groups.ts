@@ -1,10 +1,10 @@
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
-import { GUEST_AGENT_ROWS } from './guest-agent.js';
-import { GUEST_V1_ROWS } from './guest-v1.js';
-import { type InGroup, statedByMethod } from './rows.js';
-import { WORKLOAD_API_GROUPS } from './workload-api.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.ts';
+import { GUEST_AGENT_ROWS } from './guest-agent.ts';
+import { GUEST_V1_ROWS } from './guest-v1.ts';
+import { type InGroup, statedByMethod } from './rows.ts';
+import { WORKLOAD_API_GROUPS } from './workload-api.ts';
 
 const GROUP_OF = statedByMethod<'group', InGroup>(
   'group',

@@ -1,11 +1,11 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { GetSvidResponseSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { toWireError } from '../../http/error-map.js';
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { issuesNoSvids } from '../identity/kms-svid-issuer.js';
-import type { Credentials, IdentitySource } from '../identity/workload-identity.js';
+import type { GetSvidResponseSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { toWireError } from '../../http/error-map.ts';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { issuesNoSvids } from '../identity/kms-svid-issuer.ts';
+import type { Credentials, IdentitySource } from '../identity/workload-identity.ts';
 
 /** The present SVID. A failed renewal does not fail the call, since the certificate serves until its end. */
 export async function svidResponse(

@@ -1,14 +1,14 @@
-import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { KeyDeriver } from '../derive-key.js';
-import type { TaggedQuoter } from '../tagged-quote.js';
-import { evidenceOptions } from '../../http/evidence-options.js';
-import type { GuestAgentDependencies } from './guest-agent.js';
-import { scheduled } from './scheduled.js';
-import { infoMessage } from './instance.js';
-import { assertNamed, TAKES_PATH } from './key-name.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
-import { wantedCertificate } from './wanted-certificate.js';
+import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { KeyDeriver } from '../derive-key.ts';
+import type { TaggedQuoter } from '../tagged-quote.ts';
+import { evidenceOptions } from '../../http/evidence-options.ts';
+import type { GuestAgentDependencies } from './guest-agent.ts';
+import { scheduled } from './scheduled.ts';
+import { infoMessage } from './instance.ts';
+import { assertNamed, TAKES_PATH } from './key-name.ts';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { wantedCertificate } from './wanted-certificate.ts';
 
 export interface TappdDependencies extends Pick<
   GuestAgentDependencies,

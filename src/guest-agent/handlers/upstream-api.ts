@@ -1,16 +1,16 @@
 // In a simulation, this agent stands in for the one of a stock OS image. It must then lack whatever that agent lacks.
 import { clearField, create, type DescField, type DescMessage, type DescMethod } from '@bufbuild/protobuf';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
-import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
-import type { HandlerOptions, PrpcMount } from '../../http/handler-options.js';
-import type { MethodBinding } from '../../http/method.js';
-import type { UpstreamRelease } from '../config/simulator-config.js';
-import { GUEST_AGENT_ROWS } from './guest-agent.js';
-import { type OnV0, statedByMethod } from './rows.js';
-import { WORKER_ROWS } from './worker.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.ts';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import type { HandlerOptions, PrpcMount } from '../../http/handler-options.ts';
+import type { MethodBinding } from '../../http/method.ts';
+import type { UpstreamRelease } from '../config/simulator-config.ts';
+import { GUEST_AGENT_ROWS } from './guest-agent.ts';
+import { type OnV0, statedByMethod } from './rows.ts';
+import { WORKER_ROWS } from './worker.ts';
 
 /** Our additions to upstream's messages have this number or a higher one. */
 const FIRST_OWN_FIELD = 1000;

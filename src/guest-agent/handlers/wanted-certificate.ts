@@ -1,5 +1,5 @@
-import type { GetTlsKeyArgs } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { WantedCertificate } from '../../client/cert-signer.js';
+import type { GetTlsKeyArgs } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { WantedCertificate } from '../../client/cert-signer.ts';
 
 /** The fields that requests for a certificate have in both generations of the guest API. */
 type CertificateMessage = Omit<GetTlsKeyArgs, '$typeName' | 'withAppInfo'> & { readonly withAppInfo?: boolean };

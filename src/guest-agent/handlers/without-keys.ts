@@ -1,7 +1,7 @@
 import type { DescService } from '@bufbuild/protobuf';
-import type { ServiceError } from '../../lib/errors/service-error.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
-import { anonymous, type Rpcs, rpcs, type Served } from '../../http/rpcs.js';
+import type { ServiceError } from '../../lib/errors/service-error.ts';
+import type { BuildVersion } from '../../lib/files/build-version.ts';
+import { anonymous, type Rpcs, rpcs, type Served } from '../../http/rpcs.ts';
 
 /** A service of the agent while it has no keys: `Version` answers, and every other method says why it cannot. */
 export function withoutKeys(service: DescService, build: BuildVersion, refusal: () => ServiceError): Served {

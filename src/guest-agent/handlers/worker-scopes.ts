@@ -1,12 +1,12 @@
-import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.js';
-import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
-import type { Scope } from '../../http/caller/scope.js';
-import type { PrpcMount } from '../../http/handler-options.js';
-import { prpcMethodName } from '../../http/prpc/method-name.js';
-import type { Served } from '../../http/rpcs.js';
-import { type InScope, statedByMethod } from './rows.js';
-import { WORKER_ROWS } from './worker.js';
-import { WORKER_V1_ROWS } from './worker-v1.js';
+import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.ts';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import type { Scope } from '../../http/caller/scope.ts';
+import type { PrpcMount } from '../../http/handler-options.ts';
+import { prpcMethodName } from '../../http/prpc/method-name.ts';
+import type { Served } from '../../http/rpcs.ts';
+import { type InScope, statedByMethod } from './rows.ts';
+import { WORKER_ROWS } from './worker.ts';
+import { WORKER_V1_ROWS } from './worker-v1.ts';
 
 const OF_METHOD = statedByMethod<'scope', InScope>('scope', [Worker, WORKER_ROWS], [WorkerV1, WORKER_V1_ROWS]);
 

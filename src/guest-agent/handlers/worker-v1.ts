@@ -1,9 +1,9 @@
-import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.js';
-import type { Health } from '../health.js';
-import { infoMessageV1 } from './instance.js';
-import { anonymous, type Served } from '../../http/rpcs.js';
-import { type AgentRows, type InScope, serveRows } from './rows.js';
-import type { WorkerDependencies } from './worker.js';
+import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.ts';
+import type { Health } from '../health.ts';
+import { infoMessageV1 } from './instance.ts';
+import { anonymous, type Served } from '../../http/rpcs.ts';
+import { type AgentRows, type InScope, serveRows } from './rows.ts';
+import type { WorkerDependencies } from './worker.ts';
 
 export interface WorkerV1Dependencies extends Pick<WorkerDependencies, 'getInfo' | 'build'> {
   readonly getHealth: () => Health;

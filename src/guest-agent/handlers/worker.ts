@@ -1,12 +1,12 @@
-import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
-import type { AppKeyAttester } from '../app-key-attestation.js';
-import type { InstanceInfo } from '../info.js';
-import { healthRoute } from '../../http/rest/health-route.js';
-import { infoMessage } from './instance.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
-import { attestationUrl, type EvidencePages, getEvidence } from './attestation-url.js';
-import { anonymous, type Served } from '../../http/rpcs.js';
-import { type AgentRows, type InScope, type OnV0, serveRows } from './rows.js';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import type { AppKeyAttester } from '../app-key-attestation.ts';
+import type { InstanceInfo } from '../info.ts';
+import { healthRoute } from '../../http/rest/health-route.ts';
+import { infoMessage } from './instance.ts';
+import type { BuildVersion } from '../../lib/files/build-version.ts';
+import { attestationUrl, type EvidencePages, getEvidence } from './attestation-url.ts';
+import { anonymous, type Served } from '../../http/rpcs.ts';
+import { type AgentRows, type InScope, type OnV0, serveRows } from './rows.ts';
 
 export interface WorkerDependencies extends EvidencePages {
   /** Instance information without what `public_tcbinfo` hides. */

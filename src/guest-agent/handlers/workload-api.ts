@@ -1,13 +1,13 @@
 import type { JsonObject } from '@bufbuild/protobuf';
-import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
-import { tokenJwk } from '../../lib/crypto/jwt-svid.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import { validateToken } from '../identity/validate-token.js';
-import type { IdentitySource } from '../identity/workload-identity.js';
-import { evidenceOptions } from '../../http/evidence-options.js';
-import { bindStream } from '../../http/server-stream.js';
-import { anonymous, anonymousStreams, notServed, rpcs, type Served, together } from '../../http/rpcs.js';
-import type { InGroup } from './rows.js';
+import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.ts';
+import { tokenJwk } from '../../lib/crypto/jwt-svid.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import { validateToken } from '../identity/validate-token.ts';
+import type { IdentitySource } from '../identity/workload-identity.ts';
+import { evidenceOptions } from '../../http/evidence-options.ts';
+import { bindStream } from '../../http/server-stream.ts';
+import { anonymous, anonymousStreams, notServed, rpcs, type Served, together } from '../../http/rpcs.ts';
+import type { InGroup } from './rows.ts';
 
 /** The groups of `[[sockets]]` that get each method. Keys that verify are public, so both groups have those of tokens. */
 export const WORKLOAD_API_GROUPS: Readonly<Record<keyof typeof SpiffeWorkloadAPI.method, readonly InGroup['group'][]>> =

@@ -1,10 +1,10 @@
 import { mkdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import type { Svid } from './svid-issuer.js';
-import type { TrustBundle } from './trusted-authorities.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import type { Svid } from './svid-issuer.ts';
+import type { TrustBundle } from './trusted-authorities.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
 
 /**
  * A key or a token is readable by the owner of its directory, or by every user. A volume needs the latter, because each

@@ -1,16 +1,16 @@
-import type { Requester } from '../../attestation/evidence/evidence-source.js';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import type { KmsClient } from '../../client/kms-client.js';
-import type { KmsReplicas } from '../../client/kms-replicas.js';
-import { NO_ISSUER, tokenReportData } from '../../lib/crypto/jwt-svid.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { RequestOf, ResponseOf } from '../../client/messages.js';
-import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { askBundle, type KmsSvidIssuerOptions, proofOfRequest, refusalOf } from './kms-svid-issuer.js';
-import type { PublishedBundle } from './svid-issuer.js';
-import { CLOCK_TOLERANCE } from './svid-renewal.js';
-import type { Token, TokenIssuer } from './token-cache.js';
+import type { Requester } from '../../attestation/evidence/evidence-source.ts';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import type { KmsClient } from '../../client/kms-client.ts';
+import type { KmsReplicas } from '../../client/kms-replicas.ts';
+import { NO_ISSUER, tokenReportData } from '../../lib/crypto/jwt-svid.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { RequestOf, ResponseOf } from '../../client/messages.ts';
+import { KmsClientError } from '../../lib/errors/kms-client-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { askBundle, type KmsSvidIssuerOptions, proofOfRequest, refusalOf } from './kms-svid-issuer.ts';
+import type { PublishedBundle } from './svid-issuer.ts';
+import { CLOCK_TOLERANCE } from './svid-renewal.ts';
+import type { Token, TokenIssuer } from './token-cache.ts';
 
 export interface KmsTokenIssuerOptions extends Pick<KmsSvidIssuerOptions, 'evidence' | 'prove' | 'vmConfig'> {
   readonly replicas: KmsReplicas<Pick<KmsClient, 'getIdentityBundle' | 'issueJwtSvid'>>;

@@ -1,4 +1,4 @@
-import type { P256Key } from '../../lib/crypto/p256.js';
+import type { P256Key } from '../../lib/crypto/p256.ts';
 
 /** The trust domain as a KMS publishes it. */
 export interface PublishedBundle {

@@ -1,7 +1,7 @@
-import { backoff } from '../../lib/async/backoff.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
-import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';
+import { backoff } from '../../lib/async/backoff.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.ts';
+import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.ts';
 
 /** Seconds between two reads of the bundle, unless SVIDs are very short-lived. */
 const POLL = 60;

@@ -1,13 +1,13 @@
-import type { Requester } from '../../attestation/evidence/evidence-source.js';
-import { backoff } from '../../lib/async/backoff.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import type { Timing } from '../../lib/async/timing.js';
-import { checkAudiences } from '../../lib/crypto/jwt-svid.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Log } from '../../lib/log/log.js';
-import type { PublishedBundle } from './svid-issuer.js';
-import { CLOCK_TOLERANCE } from './svid-renewal.js';
+import type { Requester } from '../../attestation/evidence/evidence-source.ts';
+import { backoff } from '../../lib/async/backoff.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import type { Timing } from '../../lib/async/timing.ts';
+import { checkAudiences } from '../../lib/crypto/jwt-svid.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { PublishedBundle } from './svid-issuer.ts';
+import { CLOCK_TOLERANCE } from './svid-renewal.ts';
 
 export interface Token {
   readonly spiffeId: string;

@@ -1,9 +1,9 @@
 import { basename, dirname } from 'node:path';
-import type { Timing } from '../../lib/async/timing.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { Log } from '../../lib/log/log.js';
-import { IdentityFiles, type Readers } from './identity-files.js';
-import type { GetToken } from './token-cache.js';
+import type { Timing } from '../../lib/async/timing.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { IdentityFiles, type Readers } from './identity-files.ts';
+import type { GetToken } from './token-cache.ts';
 
 /** Milliseconds between two looks at the token and its file. The machine may have been paused, or the file removed. */
 const TICK_MS = 1_000;

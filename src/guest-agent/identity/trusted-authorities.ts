@@ -1,4 +1,4 @@
-import type { PublishedBundle } from './svid-issuer.js';
+import type { PublishedBundle } from './svid-issuer.ts';
 
 export interface TrustBundle {
   readonly trustDomain: string;

@@ -1,6 +1,6 @@
-import { TOKEN_ALGORITHM, tokenJwk } from '../../lib/crypto/jwt-svid.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { TrustBundle } from './trusted-authorities.js';
+import { TOKEN_ALGORITHM, tokenJwk } from '../../lib/crypto/jwt-svid.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { TrustBundle } from './trusted-authorities.ts';
 
 /** Characters. A token with the most and longest audiences has under 4,000. */
 const MAX_TOKEN = 8192;

@@ -1,12 +1,12 @@
 import { EventEmitter, once } from 'node:events';
-import type { Timing } from '../../lib/async/timing.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Log } from '../../lib/log/log.js';
-import type { Svid, SvidIssuer } from './svid-issuer.js';
-import { SvidRenewal } from './svid-renewal.js';
-import type { GetToken } from './token-cache.js';
-import type { TrustBundle } from './trusted-authorities.js';
+import type { Timing } from '../../lib/async/timing.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { Svid, SvidIssuer } from './svid-issuer.ts';
+import { SvidRenewal } from './svid-renewal.ts';
+import type { GetToken } from './token-cache.ts';
+import type { TrustBundle } from './trusted-authorities.ts';
 
 /** Milliseconds between two looks at the wall clock, which may jump. */
 const TICK_MS = 1_000;

@@ -1,14 +1,14 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { z } from 'zod';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { FileError, readWholeFile } from '../../lib/files/read-file.js';
-import type { AppCompose } from '../app-compose.js';
-import { type Container, type Health, healthOfContainers, healthOfStatusFile, HealthWatch } from '../health.js';
-import type { ContainerEngine } from './container-engine.js';
-import type { Log } from '../../lib/log/log.js';
-import { type ComposeContainer, inspectedContainer, parseInspection } from './container-inspect.js';
+import { readConfiguredFile } from '../../lib/config/load-file.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { FileError, readWholeFile } from '../../lib/files/read-file.ts';
+import type { AppCompose } from '../app-compose.ts';
+import { type Container, type Health, healthOfContainers, healthOfStatusFile, HealthWatch } from '../health.ts';
+import type { ContainerEngine } from './container-engine.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { type ComposeContainer, inspectedContainer, parseInspection } from './container-inspect.ts';
 
 /** Milliseconds between two looks. */
 const LOOK_MS = 5_000;

@@ -1,20 +1,20 @@
 import type { Readable } from 'node:stream';
 import { z } from 'zod';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Containers, ContainerSummary } from '../containers.js';
-import type { Container } from '../health.js';
-import { boundedText } from '../../http/client/bounded-body.js';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Containers, ContainerSummary } from '../containers.ts';
+import type { Container } from '../health.ts';
+import { boundedText } from '../../http/client/bounded-body.ts';
 import {
   type ComposeContainer,
   composeRole,
   inspectedContainer,
   parseInspection,
   PROJECT_LABEL,
-} from './container-inspect.js';
-import { type RenderedLog, renderedLog } from './container-log.js';
-import { HttpClient, type HttpResponse } from '../../http/client/client.js';
-import { networkError } from '../../http/client/failures.js';
-import { unixTransport } from '../../http/client/transport.js';
+} from './container-inspect.ts';
+import { type RenderedLog, renderedLog } from './container-log.ts';
+import { HttpClient, type HttpResponse } from '../../http/client/client.ts';
+import { networkError } from '../../http/client/failures.ts';
+import { unixTransport } from '../../http/client/transport.ts';
 
 /** Bytes: some thousand containers. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;

@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import type { Container } from '../health.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
+import type { Container } from '../health.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
 
 export const PROJECT_LABEL = 'com.docker.compose.project';
 

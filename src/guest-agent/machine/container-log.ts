@@ -1,6 +1,6 @@
 import { type Readable, Transform, type TransformCallback } from 'node:stream';
-import { messageChain } from '../../lib/errors/base.js';
-import type { LogPiece, LogRenderer } from '../containers.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { LogPiece, LogRenderer } from '../containers.ts';
 
 const HEADER_BYTES = 8;
 const CHANNELS = ['stdin', 'stdout', 'stderr', 'systemerr'] as const;

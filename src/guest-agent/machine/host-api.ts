@@ -1,5 +1,5 @@
-import { httpEndpoint } from '../../http/client/http-endpoint.js';
-import { vsockConnector } from '../../native/vsock-connector.js';
+import { httpEndpoint } from '../../http/client/http-endpoint.ts';
+import { vsockConnector } from '../../native/vsock-connector.ts';
 
 /** Milliseconds. The machine does not stay up for a host that does not listen. */
 const NOTIFY_MS = 5_000;

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import type { Machine } from '../machine.js';
-import { readNetwork } from './network-statistics.js';
-import { readSystem } from './system-statistics.js';
+import type { Machine } from '../machine.ts';
+import { readNetwork } from './network-statistics.ts';
+import { readSystem } from './system-statistics.ts';
 
 const run = promisify(execFile);
 

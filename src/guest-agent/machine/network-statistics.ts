@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
-import type { NetworkFigures, NetworkInterface } from '../machine.js';
-import { textOf } from './system-statistics.js';
+import type { NetworkFigures, NetworkInterface } from '../machine.ts';
+import { textOf } from './system-statistics.ts';
 
 const run = promisify(execFile);
 

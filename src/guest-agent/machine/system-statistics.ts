@@ -1,7 +1,7 @@
 import { cpus, loadavg, release, uptime } from 'node:os';
-import { diskSpaceAt } from '../../lib/files/disk-space.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import type { Disk, Space, SystemFigures } from '../machine.js';
+import { diskSpaceAt } from '../../lib/files/disk-space.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import type { Disk, Space, SystemFigures } from '../machine.ts';
 
 /** Bytes. Hundreds of containers make a long table of mounts. */
 const MAX_FILE_BYTES = 4 * 1024 * 1024;

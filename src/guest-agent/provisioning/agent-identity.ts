@@ -1,16 +1,16 @@
-import { encodePem } from '../../lib/encoding/pem.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Ending } from '../../lib/x509/ending.js';
-import type { AppKeys } from '../../client/app-keys.js';
-import { type EpochKeys, proverOf } from '../epoch-keys.js';
-import { type IdentitySource, noIdentity, WorkloadIdentity } from '../identity/workload-identity.js';
-import { createKmsSvidIssuer } from '../identity/kms-svid-issuer.js';
-import { createKmsTokenIssuer } from '../identity/kms-token-issuer.js';
-import { IdentityFiles } from '../identity/identity-files.js';
-import { TokenCache } from '../identity/token-cache.js';
-import { TokenFile } from '../identity/token-file.js';
-import { SYSTEM_TIMING } from '../../lib/async/timing.js';
-import { type KeyInputs, kmsVmConfig, replicasOf } from './agent-keys.js';
+import { encodePem } from '../../lib/encoding/pem.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Ending } from '../../lib/x509/ending.ts';
+import type { AppKeys } from '../../client/app-keys.ts';
+import { type EpochKeys, proverOf } from '../epoch-keys.ts';
+import { type IdentitySource, noIdentity, WorkloadIdentity } from '../identity/workload-identity.ts';
+import { createKmsSvidIssuer } from '../identity/kms-svid-issuer.ts';
+import { createKmsTokenIssuer } from '../identity/kms-token-issuer.ts';
+import { IdentityFiles } from '../identity/identity-files.ts';
+import { TokenCache } from '../identity/token-cache.ts';
+import { TokenFile } from '../identity/token-file.ts';
+import { SYSTEM_TIMING } from '../../lib/async/timing.ts';
+import { type KeyInputs, kmsVmConfig, replicasOf } from './agent-keys.ts';
 
 export const IDENTITY_NEEDS_KMS = 'a SPIFFE identity comes from a KMS, and the keys of this application do not';
 

@@ -1,29 +1,29 @@
 import { existsSync } from 'node:fs';
-import { STRICT_POLICY } from '../../attestation/appraisal/policy.js';
-import { appEpochIn } from '../../attestation/evidence/app-epoch.js';
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { readConfiguredText } from '../../lib/config/load-file.js';
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
-import type { CertSigner } from '../../client/cert-signer.js';
-import { createIfDeclared, type IfDeclared } from '../declared-keys.js';
-import { createKeysOfEpochs, type EpochKeys, type KeysOfEpochs, proverOf } from '../epoch-keys.js';
-import { createLocalCertSigner } from '../local-cert-signer.js';
-import { createOwnAppId } from '../own-app-id.js';
-import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.js';
-import { proveWith } from '../../client/prove.js';
-import type { SysConfig } from '../../client/sys-config.js';
-import { signerOfKeys } from '../../client/kms-anchors.js';
-import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.js';
-import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../client/kms-client.js';
-import { kmsLookup } from '../../client/lookup-order.js';
-import { KmsReplicas } from '../../client/kms-replicas.js';
-import type { OpenTransport } from '../../http/client/transport.js';
+import { STRICT_POLICY } from '../../attestation/appraisal/policy.ts';
+import { appEpochIn } from '../../attestation/evidence/app-epoch.ts';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.ts';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.ts';
+import type { CertSigner } from '../../client/cert-signer.ts';
+import { createIfDeclared, type IfDeclared } from '../declared-keys.ts';
+import { createKeysOfEpochs, type EpochKeys, type KeysOfEpochs, proverOf } from '../epoch-keys.ts';
+import { createLocalCertSigner } from '../local-cert-signer.ts';
+import { createOwnAppId } from '../own-app-id.ts';
+import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.ts';
+import { proveWith } from '../../client/prove.ts';
+import type { SysConfig } from '../../client/sys-config.ts';
+import { signerOfKeys } from '../../client/kms-anchors.ts';
+import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.ts';
+import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../client/kms-client.ts';
+import { kmsLookup } from '../../client/lookup-order.ts';
+import { KmsReplicas } from '../../client/kms-replicas.ts';
+import type { OpenTransport } from '../../http/client/transport.ts';
 import {
   checkMeasured,
   checkProvider,
@@ -31,12 +31,12 @@ import {
   keySource,
   type KeySourceInputs,
   pinOf,
-} from './key-source.js';
-import { readKeysFile, writeKeysFile } from './keys-file.js';
-import { checkLaunchBinding } from './launch-binding.js';
-import { type ProofKeyInputs, proofKeyOfThisBoot } from './proof-key-file.js';
-import { checkRequirements } from './requirements.js';
-import { type Log, SILENT } from '../../lib/log/log.js';
+} from './key-source.ts';
+import { readKeysFile, writeKeysFile } from './keys-file.ts';
+import { checkLaunchBinding } from './launch-binding.ts';
+import { type ProofKeyInputs, proofKeyOfThisBoot } from './proof-key-file.ts';
+import { checkRequirements } from './requirements.ts';
+import { type Log, SILENT } from '../../lib/log/log.ts';
 
 const MAX_FIXTURE_BYTES = 1024 * 1024;
 

@@ -1,19 +1,19 @@
 // Finds the epochs of boot keys whose file names none (notes/guest-agent.md section 3.1). The KMS's signature over the
 // application's key tells both: its signer is the root, and its message has the app epoch. So no key is fetched.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type AppKeys, epochsOf } from '../../client/app-keys.js';
-import { signerOfKeys, signerOfSealingKey } from '../../client/kms-anchors.js';
-import type { KmsClient } from '../../client/kms-client.js';
-import { saysNoSuchMethod } from '../../client/upstream-sentences.js';
-import { backoff } from '../../lib/async/backoff.js';
-import { Recent } from '../../lib/async/recent.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { EpochKeys, EpochPair } from '../epoch-keys.js';
-import { createOwnAppId } from '../own-app-id.js';
-import { type KeyInputs, replicasOf } from './agent-keys.js';
+import { type AppKeys, epochsOf } from '../../client/app-keys.ts';
+import { signerOfKeys, signerOfSealingKey } from '../../client/kms-anchors.ts';
+import type { KmsClient } from '../../client/kms-client.ts';
+import { saysNoSuchMethod } from '../../client/upstream-sentences.ts';
+import { backoff } from '../../lib/async/backoff.ts';
+import { Recent } from '../../lib/async/recent.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { KmsClientError } from '../../lib/errors/kms-client-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { EpochKeys, EpochPair } from '../epoch-keys.ts';
+import { createOwnAppId } from '../own-app-id.ts';
+import { type KeyInputs, replicasOf } from './agent-keys.ts';
 
 const UNKNOWN = 'the boot flow did not record the epochs of the keys, and no KMS has told them yet';
 /** Milliseconds after the start in which a call that can do without the epochs waits for them. */

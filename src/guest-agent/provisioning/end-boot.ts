@@ -1,10 +1,10 @@
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import type { Provisioned } from '../../client/provision.js';
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
-import type { MeasuredLog } from '../measured-log.js';
-import { isStillBooting } from './key-source.js';
-import { measureProvisioning } from './measure-provisioning.js';
-import { type ProofKeyInputs, storeProofKey } from './proof-key-file.js';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import type { Provisioned } from '../../client/provision.ts';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.ts';
+import type { MeasuredLog } from '../measured-log.ts';
+import { isStillBooting } from './key-source.ts';
+import { measureProvisioning } from './measure-provisioning.ts';
+import { type ProofKeyInputs, storeProofKey } from './proof-key-file.ts';
 
 export interface BootEndInputs extends Pick<ProofKeyInputs, 'proofKeyFile' | 'runtimeEventLog'> {
   readonly evidence: EvidenceSource;

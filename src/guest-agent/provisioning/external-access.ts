@@ -1,10 +1,10 @@
-import type { AgentConfig } from '../config/agent-config.js';
-import { type ExternalAccess, parseHostAccess } from '../config/external-access-config.js';
-import { isEd25519PublicKey } from '../../lib/crypto/ed25519.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import type { SysConfig } from '../../client/sys-config.js';
-import type { Log } from '../../lib/log/log.js';
+import type { AgentConfig } from '../config/agent-config.ts';
+import { type ExternalAccess, parseHostAccess } from '../config/external-access-config.ts';
+import { isEd25519PublicKey } from '../../lib/crypto/ed25519.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import type { SysConfig } from '../../client/sys-config.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 /** Everybody needs a token of the application. */
 const CLOSED: ExternalAccess = { anonymousScopes: [], issuers: [] };

@@ -1,14 +1,14 @@
 import { existsSync } from 'node:fs';
-import type { BootEventName } from '../../attestation/event-log/boot-event-names.js';
-import { MAX_LOG_CHARS } from '../../attestation/event-log/limits.js';
-import { parseRuntimeLog } from '../../attestation/event-log/runtime-log.js';
-import { isKnownProvider } from '../../attestation/key-providers.js';
-import type { AgentConfig } from '../config/agent-config.js';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { type AppKeys, keyProviderId, keyProviderName } from '../../client/app-keys.js';
-import type { AppCompose } from '../app-compose.js';
+import type { BootEventName } from '../../attestation/event-log/boot-event-names.ts';
+import { MAX_LOG_CHARS } from '../../attestation/event-log/limits.ts';
+import { parseRuntimeLog } from '../../attestation/event-log/runtime-log.ts';
+import { isKnownProvider } from '../../attestation/key-providers.ts';
+import type { AgentConfig } from '../config/agent-config.ts';
+import { readConfiguredFile } from '../../lib/config/load-file.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { type AppKeys, keyProviderId, keyProviderName } from '../../client/app-keys.ts';
+import type { AppCompose } from '../app-compose.ts';
 
 export interface KeySourceInputs {
   readonly config: AgentConfig;

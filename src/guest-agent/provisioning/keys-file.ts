@@ -1,9 +1,9 @@
 import { fchmodSync, type Stats } from 'node:fs';
-import { readConfiguredText } from '../../lib/config/load-file.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { type AppKeys, formatAppKeys, parseAppKeys } from '../../client/app-keys.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import type { Log } from '../../lib/log/log.js';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { type AppKeys, formatAppKeys, parseAppKeys } from '../../client/app-keys.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 const MAX_KEYS_BYTES = 1024 * 1024;
 const READABLE = 'other users can read the application keys; the file should have mode 0600';

@@ -1,16 +1,16 @@
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import { gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
-import { configDigestV2, type LaunchIdentity } from '../../attestation/launch/config-id.js';
-import { type MrConfig, mrConfigHostData, parseMrConfig } from '../../attestation/sev-snp/mr-config.js';
-import { parseSnpReport } from '../../attestation/sev-snp/report.js';
-import { tdReportOf } from '../../attestation/tdx/quote.js';
-import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import type { AppCompose } from '../app-compose.js';
-import { parseJsonDocument } from '../../client/json-document.js';
-import { ownAppInfo } from '../own-app-info.js';
-import type { SysConfig } from '../../client/sys-config.js';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import { gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.ts';
+import { configDigestV2, type LaunchIdentity } from '../../attestation/launch/config-id.ts';
+import { type MrConfig, mrConfigHostData, parseMrConfig } from '../../attestation/sev-snp/mr-config.ts';
+import { parseSnpReport } from '../../attestation/sev-snp/report.ts';
+import { tdReportOf } from '../../attestation/tdx/quote.ts';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import type { AppCompose } from '../app-compose.ts';
+import { parseJsonDocument } from '../../client/json-document.ts';
+import { ownAppInfo } from '../own-app-info.ts';
+import type { SysConfig } from '../../client/sys-config.ts';
 
 export interface LaunchInputs {
   readonly compose: Pick<AppCompose, 'hash' | 'keyProviderId' | 'text'>;

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
-import type { AgentConfig, AgentCore } from '../config/agent-config.js';
-import { readConfiguredFile, readConfiguredText } from '../../lib/config/load-file.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { type AppCompose, ENCLAVE_COMPOSE, MAX_COMPOSE_BYTES, parseAppCompose } from '../app-compose.js';
-import { MAX_SYS_CONFIG_BYTES, NO_SYS_CONFIG, parseSysConfig, type SysConfig } from '../../client/sys-config.js';
+import type { AgentConfig, AgentCore } from '../config/agent-config.ts';
+import { readConfiguredFile, readConfiguredText } from '../../lib/config/load-file.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { type AppCompose, ENCLAVE_COMPOSE, MAX_COMPOSE_BYTES, parseAppCompose } from '../app-compose.ts';
+import { MAX_SYS_CONFIG_BYTES, NO_SYS_CONFIG, parseSysConfig, type SysConfig } from '../../client/sys-config.ts';
 
 // An enclave needs neither file: its image is measured whole, and the agent's own configuration in it says everything.
 

@@ -1,12 +1,12 @@
-import { measuredName } from '../../attestation/key-providers.js';
-import { isSystemReady } from '../../attestation/event-log/boundary.js';
-import { appEpochIn, appEpochPayload } from '../../attestation/evidence/app-epoch.js';
-import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { keyProviderId, keyProviderName } from '../../client/app-keys.js';
-import type { MeasuredLog } from '../measured-log.js';
-import type { Provisioned } from '../../client/provision.js';
+import { measuredName } from '../../attestation/key-providers.ts';
+import { isSystemReady } from '../../attestation/event-log/boundary.ts';
+import { appEpochIn, appEpochPayload } from '../../attestation/evidence/app-epoch.ts';
+import type { RuntimeEvent } from '../../attestation/evidence/attestation.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { keyProviderId, keyProviderName } from '../../client/app-keys.ts';
+import type { MeasuredLog } from '../measured-log.ts';
+import type { Provisioned } from '../../client/provision.ts';
 
 /**
  * Measures the events that state the key provider and the app epoch, in the order of the boot flow (notes/guest-agent.md section 13, steps

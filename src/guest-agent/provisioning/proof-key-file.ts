@@ -1,12 +1,12 @@
 // Once `system-ready` is measured, the KMS gives a restarted agent its keys only for a proof (spec/key-release.md section 5.4).
 import { existsSync } from 'node:fs';
-import type { AppKeys } from '../../client/app-keys.js';
-import { parseJsonDocument } from '../../client/json-document.js';
-import { type ProofKey, proofKeyOf } from '../../lib/crypto/key-proof.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { Log } from '../../lib/log/log.js';
-import { bootFlowWroteKeys, hasEvent, type KeySourceInputs } from './key-source.js';
-import { readKeysFile, readOwnFile, writeOwnFile } from './keys-file.js';
+import type { AppKeys } from '../../client/app-keys.ts';
+import { parseJsonDocument } from '../../client/json-document.ts';
+import { type ProofKey, proofKeyOf } from '../../lib/crypto/key-proof.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { bootFlowWroteKeys, hasEvent, type KeySourceInputs } from './key-source.ts';
+import { readKeysFile, readOwnFile, writeOwnFile } from './keys-file.ts';
 
 /** It lasts as long as the measured events: until the machine boots again. */
 export const PROOF_KEY_FILE = '/run/dstack-proof-key.json';

@@ -1,10 +1,10 @@
-import type { TeeVariant } from '../../attestation/tee-variant.js';
-import { parseJsonDocument } from '../../client/json-document.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { shortQuote } from '../../lib/encoding/printable.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import type { Log } from '../../lib/log/log.js';
-import { bootFlowWroteKeys, type KeySourceInputs } from './key-source.js';
+import type { TeeVariant } from '../../attestation/tee-variant.ts';
+import { parseJsonDocument } from '../../client/json-document.ts';
+import type { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { shortQuote } from '../../lib/encoding/printable.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { bootFlowWroteKeys, type KeySourceInputs } from './key-source.ts';
 
 // Upstream's boot flow enforces `requirements` of the compose file before it asks for keys (notes/guest-agent.md section
 // 3.2). Where none ran, a verifier would read in the measured file a restriction that nothing has applied.

@@ -1,10 +1,10 @@
-import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
-import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
-import type { AgentCore } from '../config/agent-config.js';
-import type { SysConfig } from '../../client/sys-config.js';
-import type { Log } from '../../lib/log/log.js';
-import { pccsPin } from '../../attestation/dcap/pccs-pin.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.ts';
+import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.ts';
+import type { AgentCore } from '../config/agent-config.ts';
+import type { SysConfig } from '../../client/sys-config.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { pccsPin } from '../../attestation/dcap/pccs-pin.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
 
 /** Services that have the collateral for verifying a KMS. */
 export interface SiteServices {

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
 
 /** Milliseconds between attempts. */
 const PAUSE: BackoffRange = { first: 1_000, most: 60_000 };

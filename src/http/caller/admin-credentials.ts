@@ -1,6 +1,6 @@
 import { timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
-import { sha256 } from '../../lib/crypto/sha256.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
 
 /** Says whether a user of the htpasswd file has this password; `busy` when it was not checked. */
 export type PasswordCheck = (user: string, password: string) => Promise<boolean | 'busy'>;

@@ -1,5 +1,5 @@
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import type { DstackError } from '../../lib/errors/base.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import type { DstackError } from '../../lib/errors/base.ts';
 
 /** The peer of a connection, as the transport reports it. */
 export type Peer =

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
 
 /** A peer has this many failures without a delay, and regains one in each interval. */
 const FREE = 10;

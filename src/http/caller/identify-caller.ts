@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { type Caller, type CallerEvidence, type Peer, unattested } from './caller.js';
-import { rateLimitKey } from './peer-key.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { CallerIdentification } from './peer-info.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import { evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { type Caller, type CallerEvidence, type Peer, unattested } from './caller.ts';
+import { rateLimitKey } from './peer-key.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { CallerIdentification } from './peer-info.ts';
 
 export interface CallerAge {
   /** Unix seconds. */

@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import type { Caller, Peer } from './caller.js';
+import type { Caller, Peer } from './caller.ts';
 
 /** The transport's information about the peer of a connection. */
 export interface PeerInfo {

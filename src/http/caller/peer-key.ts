@@ -1,4 +1,4 @@
-import type { Peer } from './caller.js';
+import type { Peer } from './caller.ts';
 
 /**
  * Key under which rate limits count a peer: an IPv4 address, an IPv6 /64 (the usual size for one customer), a vsock

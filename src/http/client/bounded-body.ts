@@ -1,5 +1,5 @@
 import { finished, type Readable } from 'node:stream';
-import { ByteWriter } from '../../lib/encoding/byte-writer.js';
+import { ByteWriter } from '../../lib/encoding/byte-writer.ts';
 
 /** The body of a response exceeds the limit. */
 export class BodyTooLarge extends Error {}

@@ -1,7 +1,7 @@
 import { Agent } from 'node:https';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { borrow } from './borrow.js';
+import { borrow } from './borrow.ts';
 
 /** Milliseconds for which an idle connection is kept. Many servers close theirs after five seconds. */
 const IDLE_MS = 4_000;

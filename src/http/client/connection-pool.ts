@@ -1,13 +1,13 @@
 // Node's own Agent cannot be given a connection whose certificate was checked first: see `borrow`.
 import type { Socket } from 'node:net';
 import { type PeerCertificate, type SecureContext, TLSSocket } from 'node:tls';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { isCertificateRefused, noResponse, withIssuer } from './failures.js';
-import { cancelled } from './host-queue.js';
-import { avoidAddressOf, isOutdated, mayStandIn, openSocket, openTls } from './open-connection.js';
-import type { Progress } from './progress.js';
-import { destinationOf, type OpenTransport } from './transport.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { isCertificateRefused, noResponse, withIssuer } from './failures.ts';
+import { cancelled } from './host-queue.ts';
+import { avoidAddressOf, isOutdated, mayStandIn, openSocket, openTls } from './open-connection.ts';
+import type { Progress } from './progress.ts';
+import { destinationOf, type OpenTransport } from './transport.ts';
 
 /** Milliseconds for which a connection may idle. It must close here before the server closes it under a request. */
 const IDLE_MS = { unlessTold: 4_000, margin: 2_000, most: 600_000 };

@@ -1,7 +1,7 @@
 import { BlockList, isIP, isIPv6 } from 'node:net';
-import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { Destination } from './transport.js';
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Destination } from './transport.ts';
 
 /** The proxy that environment variables name. */
 export interface EnvironmentProxy {

@@ -1,5 +1,5 @@
 import type { PeerCertificate } from 'node:tls';
-import { isError } from '../../lib/errors/base.js';
+import { isError } from '../../lib/errors/base.ts';
 
 /** No response came, or not in time, or the connection broke. */
 export class NoResponse extends Error {}

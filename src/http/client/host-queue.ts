@@ -1,5 +1,5 @@
-import { HostBusy, NoResponse } from './failures.js';
-import { onAbort } from './on-abort.js';
+import { HostBusy, NoResponse } from './failures.ts';
+import { onAbort } from './on-abort.ts';
 
 const MAX_IN_FLIGHT = 256;
 const MAX_WAITING = 4096;

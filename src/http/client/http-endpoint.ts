@@ -1,5 +1,5 @@
-import { HttpClient } from './client.js';
-import { unixTransport, type VsockConnector } from './transport.js';
+import { HttpClient } from './client.ts';
+import { unixTransport, type VsockConnector } from './transport.ts';
 
 /** Milliseconds for a connection over vsock; the machine at the other end answers at once or not at all. */
 const VSOCK_CONNECT_MS = 10_000;

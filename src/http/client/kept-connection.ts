@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import { BodyTooLarge } from './bounded-body.js';
-import { certificateOf, requestOver, type ResponseWithCertificate, type UnpooledRequest } from './unpooled.js';
+import { BodyTooLarge } from './bounded-body.ts';
+import { certificateOf, requestOver, type ResponseWithCertificate, type UnpooledRequest } from './unpooled.ts';
 
 /** Milliseconds for which an idle connection is kept. Our listeners keep theirs longer. */
 const IDLE_MS = 10_000;

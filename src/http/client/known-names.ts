@@ -1,7 +1,7 @@
 import { isIP } from 'node:net';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { LookupFailed, NotConnected } from './failures.js';
-import { onAbort } from './on-abort.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { LookupFailed, NotConnected } from './failures.ts';
+import { onAbort } from './on-abort.ts';
 
 /** Milliseconds. docs/reference/limits.md states them for operators. */
 const LIMITS = {

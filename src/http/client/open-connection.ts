@@ -1,15 +1,15 @@
 // The one way to open an outbound connection: docs/design/serving.md, "Outbound connections".
 import { isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as tlsConnect, type PeerCertificate, type TLSSocket } from 'node:tls';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { AddressOrder } from './address-order.js';
-import { NotConnected } from './failures.js';
-import { KnownNames } from './known-names.js';
-import { onAbort } from './on-abort.js';
-import { attemptEach } from './overlapping-attempts.js';
-import { Progress } from './progress.js';
-import { systemLookup } from './system-lookup.js';
-import type { Destination, OpenTransport } from './transport.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { AddressOrder } from './address-order.ts';
+import { NotConnected } from './failures.ts';
+import { KnownNames } from './known-names.ts';
+import { onAbort } from './on-abort.ts';
+import { attemptEach } from './overlapping-attempts.ts';
+import { Progress } from './progress.ts';
+import { systemLookup } from './system-lookup.ts';
+import type { Destination, OpenTransport } from './transport.ts';
 
 /** Milliseconds for the connection, and again for the handshake, unless the caller has another limit. */
 const STEP_MS = 10_000;

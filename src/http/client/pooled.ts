@@ -1,12 +1,12 @@
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { borrow } from './borrow.js';
-import type { ConnectionPool } from './connection-pool.js';
-import { cancelled } from './host-queue.js';
-import { addressCountOf, avoidAddressOf } from './open-connection.js';
-import { Progress } from './progress.js';
-import { USER_AGENT } from './user-agent.js';
+import { borrow } from './borrow.ts';
+import type { ConnectionPool } from './connection-pool.ts';
+import { cancelled } from './host-queue.ts';
+import { addressCountOf, avoidAddressOf } from './open-connection.ts';
+import { Progress } from './progress.ts';
+import { USER_AGENT } from './user-agent.ts';
 
 export interface PooledRequest {
   /** Sent with POST; without a body the method is GET. */

@@ -1,5 +1,5 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { parseBoundedJson } from '../../lib/encoding/json-limits.ts';
 
 export interface PrpcResponse {
   /** null when the body is no JSON object. */

@@ -1,4 +1,4 @@
-import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.ts';
 
 /** The least pause before a retry, in milliseconds. */
 const PAUSE: BackoffRange = { first: 250, most: 10_000 };

@@ -1,11 +1,11 @@
-import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
-import { isLoopback } from '../../lib/encoding/loopback.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import type { Log } from '../../lib/log/log.js';
-import { vsockConnector } from '../../native/vsock-connector.js';
-import { openTunnels } from './tunnel.js';
-import { type Environment, proxyOfEnvironment } from './environment.js';
-import type { OpenTransport } from './transport.js';
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { isLoopback } from '../../lib/encoding/loopback.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { vsockConnector } from '../../native/vsock-connector.ts';
+import { openTunnels } from './tunnel.ts';
+import { type Environment, proxyOfEnvironment } from './environment.ts';
+import type { OpenTransport } from './transport.ts';
 
 /** The proxy that a program names; null for none. @throws ConfigError CONFIG_INVALID */
 export function namedProxy(address: string | undefined): ProxyAddress | null {

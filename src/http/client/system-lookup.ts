@@ -3,9 +3,9 @@ import { ADDRCONFIG } from 'node:dns';
 import { getDefaultResultOrder, lookup } from 'node:dns/promises';
 import { isIP, Socket } from 'node:net';
 import { getSystemErrorName } from 'node:util';
-import type { NativeBinding } from '../../native/binding.js';
-import { loadNative } from '../../native/loader.js';
-import { LookupFailed } from './failures.js';
+import type { NativeBinding } from '../../native/binding.ts';
+import { loadNative } from '../../native/loader.ts';
+import { LookupFailed } from './failures.ts';
 
 /** The addon takes these; Node's own lookup also converts or refuses all others. */
 const PLAIN_NAME = /^[\w.-]{1,255}$/;

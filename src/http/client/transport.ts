@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import type { Progress } from './progress.js';
+import type { Progress } from './progress.ts';
 
 export interface Destination {
   /** Name or address; IPv6 without brackets. */

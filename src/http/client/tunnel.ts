@@ -1,11 +1,11 @@
 import { request as httpRequest, type RequestOptions } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
-import type { ProxyAddress } from '../../lib/config/proxy-address.js';
-import { NoTunnel } from './failures.js';
-import { avoidAddressOf, openSocket } from './open-connection.js';
-import type { Progress } from './progress.js';
-import { connectUnix, type Destination, type VsockConnector } from './transport.js';
-import { USER_AGENT } from './user-agent.js';
+import type { ProxyAddress } from '../../lib/config/proxy-address.ts';
+import { NoTunnel } from './failures.ts';
+import { avoidAddressOf, openSocket } from './open-connection.ts';
+import type { Progress } from './progress.ts';
+import { connectUnix, type Destination, type VsockConnector } from './transport.ts';
+import { USER_AGENT } from './user-agent.ts';
 
 /** Milliseconds until the proxy must have opened the tunnel. */
 const OPEN_MS = 10_000;

@@ -3,13 +3,13 @@ import { request as httpRequest } from 'node:http';
 import type { Socket } from 'node:net';
 import { type ConnectionOptions, TLSSocket } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
-import { retryAfterMs } from '../../lib/encoding/retry-after.js';
-import { borrow } from './borrow.js';
-import { boundedBytes } from './bounded-body.js';
-import { avoidAddressOf, openSocket, openTls } from './open-connection.js';
-import { defaultRoute } from './route.js';
-import { destinationOf, unixTransport } from './transport.js';
-import { USER_AGENT } from './user-agent.js';
+import { retryAfterMs } from '../../lib/encoding/retry-after.ts';
+import { borrow } from './borrow.ts';
+import { boundedBytes } from './bounded-body.ts';
+import { avoidAddressOf, openSocket, openTls } from './open-connection.ts';
+import { defaultRoute } from './route.ts';
+import { destinationOf, unixTransport } from './transport.ts';
+import { USER_AGENT } from './user-agent.ts';
 
 export interface UnpooledRequest {
   /** Sent with POST; null for GET. */

@@ -3,21 +3,21 @@ import { createRegistry, type DescMethod, type DescService, type Message } from 
 import type { ConnectRouter, HandlerContext, ServiceImpl } from '@connectrpc/connect';
 import { connectNodeAdapter } from '@connectrpc/connect-node';
 import type { Compression } from '@connectrpc/connect/protocol';
-import { Health } from '../../../gen/grpc/health/v1/health_pb.js';
-import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
-import { ServerReflection as ServerReflectionAlpha } from '../../../gen/grpc/reflection/v1alpha/reflection_pb.js';
-import type { AccessTable } from '../access.js';
-import type { Exchange } from '../exchange.js';
-import { type MethodBinding, procedureName } from '../method.js';
-import type { Responder } from '../respond.js';
-import type { StreamBinding } from '../server-stream.js';
-import { UnreadData } from '../unread-data.js';
-import { type CallLimits, ConnectCall } from './connect-call.js';
-import { healthService } from './health.js';
-import { reflectionServices } from './reflection.js';
-import { AdapterRequest, type MethodRules } from './request.js';
-import { AdapterResponse, COMPRESSIONS } from './response.js';
-import { servedServices } from './served-services.js';
+import { Health } from '../../../gen/grpc/health/v1/health_pb.ts';
+import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.ts';
+import { ServerReflection as ServerReflectionAlpha } from '../../../gen/grpc/reflection/v1alpha/reflection_pb.ts';
+import type { AccessTable } from '../access.ts';
+import type { Exchange } from '../exchange.ts';
+import { type MethodBinding, procedureName } from '../method.ts';
+import type { Responder } from '../respond.ts';
+import type { StreamBinding } from '../server-stream.ts';
+import { UnreadData } from '../unread-data.ts';
+import { type CallLimits, ConnectCall } from './connect-call.ts';
+import { healthService } from './health.ts';
+import { reflectionServices } from './reflection.ts';
+import { AdapterRequest, type MethodRules } from './request.ts';
+import { AdapterResponse, COMPRESSIONS } from './response.ts';
+import { servedServices } from './served-services.ts';
 
 export interface ConnectOptions extends CallLimits {
   readonly responder: Responder;

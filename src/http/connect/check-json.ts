@@ -1,9 +1,9 @@
 import type { DescMessage } from '@bufbuild/protobuf';
-import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { checkExactJson } from '../exact-request.js';
-import { jsonFields } from '../rest/json-request.js';
-import { isDemand, type UnreadData } from '../unread-data.js';
+import { checkJsonLimits } from '../../lib/encoding/json-limits.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { checkExactJson } from '../exact-request.ts';
+import { jsonFields } from '../rest/json-request.ts';
+import { isDemand, type UnreadData } from '../unread-data.ts';
 
 /**
  * Refuses JSON that the Connect library must not parse. Returns the fields that `UnreadData.checkNames` must see.

@@ -2,17 +2,17 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { DescMethod } from '@bufbuild/protobuf';
 import { Code, ConnectError, type HandlerContext } from '@connectrpc/connect';
 import { codeFromString } from '@connectrpc/connect/protocol-connect';
-import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import type { BodyLimits } from '../body.js';
-import type { Call } from '../call.js';
-import type { Shares } from '../caller/shares.js';
-import { type Exchange, headerValue } from '../exchange.js';
-import { isLarge } from '../large-answers.js';
-import { type Door, procedureName } from '../method.js';
-import type { Pipeline } from '../pipeline.js';
-import type { StreamContext } from '../server-stream.js';
-import { whenClosed } from '../unsent-answers.js';
+import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import type { BodyLimits } from '../body.ts';
+import type { Call } from '../call.ts';
+import type { Shares } from '../caller/shares.ts';
+import { type Exchange, headerValue } from '../exchange.ts';
+import { isLarge } from '../large-answers.ts';
+import { type Door, procedureName } from '../method.ts';
+import type { Pipeline } from '../pipeline.ts';
+import type { StreamContext } from '../server-stream.ts';
+import { whenClosed } from '../unsent-answers.ts';
 
 export interface CallLimits {
   readonly pipeline: Pipeline;

@@ -1,12 +1,12 @@
-import type { Exchange, ProtocolHandler } from '../exchange.js';
-import { procedureName } from '../method.js';
-import type { ConnectOptions } from './adapter.js';
-import { OWN_PROCEDURES } from './own-procedures.js';
-import { refuseUnavailable } from './refusals.js';
+import type { Exchange, ProtocolHandler } from '../exchange.ts';
+import { procedureName } from '../method.ts';
+import type { ConnectOptions } from './adapter.ts';
+import { OWN_PROCEDURES } from './own-procedures.ts';
+import { refuseUnavailable } from './refusals.ts';
 
 /** For services that must not stop for a tenth of a second at the first request that needs the Connect library. */
 export async function loadConnectLibrary(): Promise<void> {
-  await import('./adapter.js');
+  await import('./adapter.ts');
 }
 
 /**
@@ -22,7 +22,7 @@ export function connectHandler(options: ConnectOptions): ProtocolHandler {
     if (serve !== null) serve(exchange);
     else {
       // Loading can fail, as when no more files can be opened. The next request then tries again.
-      import('./adapter.js')
+      import('./adapter.ts')
         .then(({ connectAdapter }) => (serve ??= connectAdapter(options))(exchange))
         .catch(() => refuseUnavailable(options.responder, exchange, 'the server could not load its code'));
     }

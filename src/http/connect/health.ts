@@ -1,9 +1,9 @@
 import { once } from 'node:events';
 import type { DescService } from '@bufbuild/protobuf';
 import { Code, ConnectError, type ServiceImpl } from '@connectrpc/connect';
-import { type Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.js';
-import type { StreamContext } from '../server-stream.js';
-import type { ConnectCall } from './connect-call.js';
+import { type Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.ts';
+import type { StreamContext } from '../server-stream.ts';
+import type { ConnectCall } from './connect-call.ts';
 
 /** Milliseconds between two checks while anybody watches. */
 const INTERVAL_MS = 500;

@@ -5,11 +5,11 @@ import {
   type ServerReflectionRequest,
   ServerReflectionRequestSchema,
   ServerReflectionResponseSchema,
-} from '../../../gen/grpc/reflection/v1/reflection_pb.js';
-import * as v1alpha from '../../../gen/grpc/reflection/v1alpha/reflection_pb.js';
-import type { ConnectCall } from './connect-call.js';
-import { file_dstack_errors_v1_errors } from '../../../gen/dstack/errors/v1/errors_pb.js';
-import { SchemaIndex } from './schema-index.js';
+} from '../../../gen/grpc/reflection/v1/reflection_pb.ts';
+import * as v1alpha from '../../../gen/grpc/reflection/v1alpha/reflection_pb.ts';
+import type { ConnectCall } from './connect-call.ts';
+import { file_dstack_errors_v1_errors } from '../../../gen/dstack/errors/v1/errors_pb.ts';
+import { SchemaIndex } from './schema-index.ts';
 
 type Answer = MessageInitShape<typeof ServerReflectionResponseSchema>;
 type Outcome = NonNullable<Answer['messageResponse']>;

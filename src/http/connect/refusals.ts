@@ -1,9 +1,9 @@
 // Refusals of requests that reach no method. A gRPC client gets a status, because it shows its user nothing else and
 // retries nothing else.
 import type { DescMethod } from '@bufbuild/protobuf';
-import { isHttp2 } from '../body.js';
-import { type Exchange, headerValue } from '../exchange.js';
-import type { Responder } from '../respond.js';
+import { isHttp2 } from '../body.ts';
+import { type Exchange, headerValue } from '../exchange.ts';
+import type { Responder } from '../respond.ts';
 
 const GRPC = /^application\/grpc(-web)?(?:$|[+;])/i;
 const GRPC_STATUS = { unimplemented: '12', unavailable: '14' } as const;

@@ -3,17 +3,17 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { DescMethod, Message } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
 import type { Compression } from '@connectrpc/connect/protocol';
-import { invalidArgument, PayloadTooLargeError, ServiceError } from '../../lib/errors/service-error.js';
-import { BodyClaim } from '../body-claim.js';
-import { awaitTurn, isHttp2, noRoom, readBody } from '../body.js';
-import type { HttpRequest } from '../connection.js';
-import { headerValue } from '../exchange.js';
-import { checkProtobuf } from '../protobuf-request.js';
-import { jsonText } from '../rest/json-request.js';
-import type { UnreadData } from '../unread-data.js';
-import { whenClosed } from '../unsent-answers.js';
-import { checkJson } from './check-json.js';
-import type { CallLimits, ConnectCall } from './connect-call.js';
+import { invalidArgument, PayloadTooLargeError, ServiceError } from '../../lib/errors/service-error.ts';
+import { BodyClaim } from '../body-claim.ts';
+import { awaitTurn, isHttp2, noRoom, readBody } from '../body.ts';
+import type { HttpRequest } from '../connection.ts';
+import { headerValue } from '../exchange.ts';
+import { checkProtobuf } from '../protobuf-request.ts';
+import { jsonText } from '../rest/json-request.ts';
+import type { UnreadData } from '../unread-data.ts';
+import { whenClosed } from '../unsent-answers.ts';
+import { checkJson } from './check-json.ts';
+import type { CallLimits, ConnectCall } from './connect-call.ts';
 
 export interface MethodRules {
   readonly method: DescMethod;

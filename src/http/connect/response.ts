@@ -1,14 +1,14 @@
 import { EventEmitter } from 'node:events';
 import { Code, ConnectError } from '@connectrpc/connect';
 import { compressionBrotli, compressionGzip } from '@connectrpc/connect-node';
-import { LEAST_CLAIM } from '../body-claim.js';
-import { isHttp2 } from '../body.js';
-import type { NodeResponse } from '../connection.js';
-import { sharedCopy } from '../large-answers.js';
-import type { Responder } from '../respond.js';
-import { whenClosed } from '../unsent-answers.js';
-import type { ConnectCall } from './connect-call.js';
-import { grpcMessage, refuseMediaType, refuseVerb } from './refusals.js';
+import { LEAST_CLAIM } from '../body-claim.ts';
+import { isHttp2 } from '../body.ts';
+import type { NodeResponse } from '../connection.ts';
+import { sharedCopy } from '../large-answers.ts';
+import type { Responder } from '../respond.ts';
+import { whenClosed } from '../unsent-answers.ts';
+import type { ConnectCall } from './connect-call.ts';
+import { grpcMessage, refuseMediaType, refuseVerb } from './refusals.ts';
 
 export const COMPRESSIONS = [compressionGzip, compressionBrotli] as const;
 

@@ -7,7 +7,7 @@ import {
   toBinary,
 } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
-import { perObject } from '../../lib/async/per-object.js';
+import { perObject } from '../../lib/async/per-object.ts';
 
 const encoded = perObject((file: DescFile) => toBinary(FileDescriptorProtoSchema, file.proto));
 

@@ -7,8 +7,8 @@ import {
   type DescService,
 } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
-import type { AccessTable } from '../access.js';
-import { procedureName } from '../method.js';
+import type { AccessTable } from '../access.ts';
+import { procedureName } from '../method.ts';
 
 /** The services of a listener with those methods that anybody may call there. */
 export function servedServices(

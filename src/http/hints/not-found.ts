@@ -1,7 +1,7 @@
-import { refuseOverGrpc } from '../connect/refusals.js';
-import { type Exchange, headerValue } from '../exchange.js';
-import type { Responder } from '../respond.js';
-import type { RouteHints } from './route-hints.js';
+import { refuseOverGrpc } from '../connect/refusals.ts';
+import { type Exchange, headerValue } from '../exchange.ts';
+import type { Responder } from '../respond.ts';
+import type { RouteHints } from './route-hints.ts';
 
 const NOT_FOUND = { code: 404, reason: 'Not Found', description: 'The requested resource could not be found.' };
 

@@ -1,7 +1,7 @@
-import type { HandlerOptions, ListenerName } from '../handler-options.js';
-import { procedureName } from '../method.js';
-import { CATALOGUE } from './catalogue.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import type { HandlerOptions, ListenerName } from '../handler-options.ts';
+import { procedureName } from '../method.ts';
+import { CATALOGUE } from './catalogue.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** Longer paths are not searched. */
 const MAX_PATH = 256;

@@ -1,15 +1,15 @@
 import { once } from 'node:events';
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { type Peer, unattested } from '../caller/caller.js';
-import { fairnessKey } from '../caller/peer-key.js';
-import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
-import { isGrpcJava, withMaskedAuthority } from './grpc-java.js';
-import { DEFAULT_LISTEN_LIMITS, type ListenLimits, type ListenOptions } from './listener.js';
-import { detectProtocol } from './preface.js';
-import { type Place, Places } from './places.js';
-import { type DrainState, SocketConnection } from './socket-connection.js';
-import { WireServers } from './wire-servers.js';
+import { type Peer, unattested } from '../caller/caller.ts';
+import { fairnessKey } from '../caller/peer-key.ts';
+import type { CallerIdentification, PeerInfo } from '../caller/peer-info.ts';
+import { isGrpcJava, withMaskedAuthority } from './grpc-java.ts';
+import { DEFAULT_LISTEN_LIMITS, type ListenLimits, type ListenOptions } from './listener.ts';
+import { detectProtocol } from './preface.ts';
+import { type Place, Places } from './places.ts';
+import { type DrainState, SocketConnection } from './socket-connection.ts';
+import { WireServers } from './wire-servers.ts';
 
 /** Milliseconds between looks for connections that have become idle while stopping. */
 const RECHECK_MS = 50;

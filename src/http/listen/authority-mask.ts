@@ -1,4 +1,4 @@
-import { FRAME_HEADER_BYTES, PREFACE } from './preface.js';
+import { FRAME_HEADER_BYTES, PREFACE } from './preface.ts';
 
 /** Frame types and flags (RFC 9113 section 6). */
 const HEADERS = 0x1;

@@ -1,13 +1,13 @@
-import { teeVariantOf } from '../../attestation/evidence/attestation.js';
-import { decodeSentEvidence, evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { TlsListener } from './tls.js';
-import type { Metric } from '../../lib/metrics/metric.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { Log } from '../../lib/log/log.js';
-import type { TlsIdentity } from '../caller/tls-session.js';
+import { teeVariantOf } from '../../attestation/evidence/attestation.ts';
+import { decodeSentEvidence, evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { TlsListener } from './tls.ts';
+import type { Metric } from '../../lib/metrics/metric.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { TlsIdentity } from '../caller/tls-session.ts';
 
 /**
  * Seconds after which a certificate gets new evidence. Verifiers accept an AWS Nitro document for an hour; other

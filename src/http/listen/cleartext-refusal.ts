@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { FRAME_HEADER_BYTES, PREFACE } from './preface.js';
+import { FRAME_HEADER_BYTES, PREFACE } from './preface.ts';
 
 const HTTPS_ONLY = 'This address speaks HTTPS only. Use it with https:// in front.';
 

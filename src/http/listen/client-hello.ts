@@ -1,6 +1,6 @@
 import { createSecureContext, type SecureContextOptions, type TlsOptions, type TLSSocket } from 'node:tls';
-import { perObject } from '../../lib/async/per-object.js';
-import { type ClientHello, NO_HELLO } from '../caller/tls-session.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { type ClientHello, NO_HELLO } from '../caller/tls-session.ts';
 
 export const HTTP_PROTOCOLS = ['h2', 'http/1.1', 'http/1.0'];
 

@@ -1,12 +1,12 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { Readable } from 'node:stream';
-import { perObject } from '../../lib/async/per-object.js';
-import type { Log } from '../../lib/log/log.js';
-import { Shares } from '../caller/shares.js';
-import type { Connection } from '../connection.js';
-import { whenClosed } from '../unsent-answers.js';
-import type { ListenLimits } from './listener.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { Shares } from '../caller/shares.ts';
+import type { Connection } from '../connection.ts';
+import { whenClosed } from '../unsent-answers.ts';
+import type { ListenLimits } from './listener.ts';
 
 /** Bytes. A smaller piece costs more CPU than its content. */
 const SMALL = 256;

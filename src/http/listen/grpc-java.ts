@@ -2,8 +2,8 @@
 // our code sees it. Users of java-spiffe cannot set another authority. See docs/design/serving.md.
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import { AuthorityMask } from './authority-mask.js';
-import { FRAME_HEADER_BYTES, PREFACE } from './preface.js';
+import { AuthorityMask } from './authority-mask.ts';
+import { FRAME_HEADER_BYTES, PREFACE } from './preface.ts';
 
 const SETTINGS = 0x4;
 const SETTING_BYTES = 6;

@@ -1,8 +1,8 @@
-import type { CallerIdentification } from '../caller/peer-info.js';
-import type { Subnet } from '../../lib/encoding/subnet.js';
-import type { Log } from '../../lib/log/log.js';
-import type { WatchShares } from '../caller/shares.js';
-import type { RequestHandler } from '../connection.js';
+import type { CallerIdentification } from '../caller/peer-info.ts';
+import type { Subnet } from '../../lib/encoding/subnet.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { WatchShares } from '../caller/shares.ts';
+import type { RequestHandler } from '../connection.ts';
 
 export type ListenAddress =
   | { readonly kind: 'unix'; readonly path: string }

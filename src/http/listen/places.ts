@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { Shares, type WatchShares } from '../caller/shares.js';
+import { Shares, type WatchShares } from '../caller/shares.ts';
 
 /**
  * The connections of a listener. When it is full, a new connection is still accepted: the unattested peer with the most

@@ -1,7 +1,7 @@
 // The PROXY protocol, versions 1 and 2 (https://www.haproxy.org/download/2.6/doc/proxy-protocol.txt).
 import { isIP, SocketAddress } from 'node:net';
-import type { Peer } from '../caller/caller.js';
-import { mayStartWith } from './preface.js';
+import type { Peer } from '../caller/caller.ts';
+import { mayStartWith } from './preface.ts';
 
 const V1 = Buffer.from('PROXY ');
 const V2 = Buffer.from('\r\n\r\n\0\r\nQUIT\n');

@@ -1,11 +1,11 @@
 import type { TLSSocket } from 'node:tls';
-import { type Caller, type Peer, unattested } from '../caller/caller.js';
-import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
-import type { TlsSession } from '../caller/tls-session.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Connection } from '../connection.js';
-import type { Place } from './places.js';
-import { helloOf } from './client-hello.js';
+import { type Caller, type Peer, unattested } from '../caller/caller.ts';
+import type { CallerIdentification, PeerInfo } from '../caller/peer-info.ts';
+import type { TlsSession } from '../caller/tls-session.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Connection } from '../connection.ts';
+import type { Place } from './places.ts';
+import { helloOf } from './client-hello.ts';
 
 /** Milliseconds before a new connection is dismissed. Limits handshakes during an outage of all replicas. */
 const LEAST_AGE_MS = 3_000;

@@ -1,11 +1,11 @@
 import { BlockList, type Socket } from 'node:net';
-import type { Peer } from '../caller/caller.js';
-import type { Log } from '../../lib/log/log.js';
-import type { Acceptor } from './acceptor.js';
-import type { ListenOptions } from './listener.js';
-import type { Place } from './places.js';
-import { awaitBytes } from './preface.js';
-import { hasProxySignature, ipPeer, parseProxyHeader } from './proxy-header.js';
+import type { Peer } from '../caller/caller.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { Acceptor } from './acceptor.ts';
+import type { ListenOptions } from './listener.ts';
+import type { Place } from './places.ts';
+import { awaitBytes } from './preface.ts';
+import { hasProxySignature, ipPeer, parseProxyHeader } from './proxy-header.ts';
 
 /** Milliseconds between two warnings: anybody can cause one. */
 const WARN_EVERY_MS = 60_000;

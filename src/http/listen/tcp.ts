@@ -1,7 +1,7 @@
 import { type AddressInfo, createServer, type Server } from 'node:net';
-import { Acceptor, startListening, stopServer } from './acceptor.js';
-import type { ListenAddress, Listener, ListenOptions } from './listener.js';
-import { TcpEntrance } from './tcp-entrance.js';
+import { Acceptor, startListening, stopServer } from './acceptor.ts';
+import type { ListenAddress, Listener, ListenOptions } from './listener.ts';
+import { TcpEntrance } from './tcp-entrance.ts';
 
 /** The first byte of a TLS client (RFC 8446 section 5.1). */
 const TLS_HANDSHAKE = 0x16;

@@ -1,16 +1,16 @@
 import { constants } from 'node:crypto';
 import { createServer as createTcpServer, type Socket } from 'node:net';
 import { createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import type { Peer } from '../caller/caller.js';
-import { Acceptor, startListening, stopServer } from './acceptor.js';
-import { type CleartextAdvice, refuseCleartext } from './cleartext-refusal.js';
-import type { Listener, ListenOptions } from './listener.js';
-import type { Place } from './places.js';
-import { TcpEntrance } from './tcp-entrance.js';
-import { tcpAddress, type TcpPlace } from './tcp.js';
-import { choosingByHello, HTTP_PROTOCOLS } from './client-hello.js';
-import { type ClientHello, NO_HELLO, type TlsIdentity } from '../caller/tls-session.js';
-import { perObject } from '../../lib/async/per-object.js';
+import type { Peer } from '../caller/caller.ts';
+import { Acceptor, startListening, stopServer } from './acceptor.ts';
+import { type CleartextAdvice, refuseCleartext } from './cleartext-refusal.ts';
+import type { Listener, ListenOptions } from './listener.ts';
+import type { Place } from './places.ts';
+import { TcpEntrance } from './tcp-entrance.ts';
+import { tcpAddress, type TcpPlace } from './tcp.ts';
+import { choosingByHello, HTTP_PROTOCOLS } from './client-hello.ts';
+import { type ClientHello, NO_HELLO, type TlsIdentity } from '../caller/tls-session.ts';
+import { perObject } from '../../lib/async/per-object.ts';
 
 /** Milliseconds that the first piece of work in a batch waits for others. */
 const BATCH_WAIT_MS = 10;

@@ -1,8 +1,8 @@
 import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { ListenError } from '../../lib/errors/listen-error.js';
-import { unlessAbsent } from '../../lib/files/read-file.js';
-import { isAlive } from '../../lib/files/live-socket.js';
+import { ListenError } from '../../lib/errors/listen-error.ts';
+import { unlessAbsent } from '../../lib/files/read-file.ts';
+import { isAlive } from '../../lib/files/live-socket.ts';
 
 /** Longest socket path in bytes, without the final zero (unix(7)). macOS and the BSDs have less room than Linux. */
 export const MAX_SOCKET_PATH = process.platform === 'linux' ? 107 : 103;

@@ -2,10 +2,10 @@ import { stat } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Peer } from '../caller/caller.js';
-import { Acceptor, startListening, stopServer } from './acceptor.js';
-import type { Listener, ListenOptions, PeerCredentials } from './listener.js';
-import { placeSocketFile, type SocketFile } from './unix-socket-file.js';
+import type { Peer } from '../caller/caller.ts';
+import { Acceptor, startListening, stopServer } from './acceptor.ts';
+import type { Listener, ListenOptions, PeerCredentials } from './listener.ts';
+import { placeSocketFile, type SocketFile } from './unix-socket-file.ts';
 
 /** Milliseconds between two checks that the socket file is still there. */
 const CHECK_MS = 2_000;

@@ -1,9 +1,9 @@
 import type { Socket } from 'node:net';
-import type { VsockListenRequest } from '../../native/binding.js';
-import { loadNative } from '../../native/loader.js';
-import { listenOnVsock, type VsockServer } from '../../native/vsock.js';
-import { Acceptor } from './acceptor.js';
-import type { Listener, ListenOptions } from './listener.js';
+import type { VsockListenRequest } from '../../native/binding.ts';
+import { loadNative } from '../../native/loader.ts';
+import { listenOnVsock, type VsockServer } from '../../native/vsock.ts';
+import { Acceptor } from './acceptor.ts';
+import type { Listener, ListenOptions } from './listener.ts';
 
 /** Where a vsock listener binds: vsock(7). */
 export interface VsockPlace {

@@ -13,11 +13,11 @@ import {
 } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Connection, RequestHandler } from '../connection.js';
-import { Http2Request, Http2Response, ignore } from '../http2-messages.js';
-import { FloodLimits } from './flood-limits.js';
-import type { ListenLimits, ListenOptions } from './listener.js';
-import type { SocketConnection } from './socket-connection.js';
+import type { Connection, RequestHandler } from '../connection.ts';
+import { Http2Request, Http2Response, ignore } from '../http2-messages.ts';
+import { FloodLimits } from './flood-limits.ts';
+import type { ListenLimits, ListenOptions } from './listener.ts';
+import type { SocketConnection } from './socket-connection.ts';
 
 /** HTTP/1.1 requests a client may send ahead of their answers; hardly any client sends one. */
 const MAX_WAITING = 16;

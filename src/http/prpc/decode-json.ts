@@ -1,10 +1,10 @@
 import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
-import { perObject } from '../../lib/async/per-object.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { inField } from './field-error.js';
-import { type PrpcField, prpcFields } from './field-shape.js';
-import { JsonReader, OPEN_LIST, OPEN_OBJECT, utf8Text } from './json-parse.js';
-import { scalarReader, wrongType } from './json-scalar.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { inField } from './field-error.ts';
+import { type PrpcField, prpcFields } from './field-shape.ts';
+import { JsonReader, OPEN_LIST, OPEN_OBJECT, utf8Text } from './json-parse.ts';
+import { scalarReader, wrongType } from './json-scalar.ts';
 
 /** Items one repeated field may have. */
 export const MAX_LIST_ITEMS = 65_536;

@@ -1,10 +1,10 @@
 import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { inField } from './field-error.js';
-import { type PrpcField, prpcFields, type PrpcValue, type ScalarKind } from './field-shape.js';
-import { decodeHex } from './hex.js';
-import { INTEGER_RANGES, type IntegerRange, type Scalar, shortened } from './json-scalar.js';
-import { parseQuery, type QueryMap, type QueryNode } from './query-tree.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { inField } from './field-error.ts';
+import { type PrpcField, prpcFields, type PrpcValue, type ScalarKind } from './field-shape.ts';
+import { decodeHex } from './hex.ts';
+import { INTEGER_RANGES, type IntegerRange, type Scalar, shortened } from './json-scalar.ts';
+import { parseQuery, type QueryMap, type QueryNode } from './query-tree.ts';
 
 const EMPTY = 'google.protobuf.Empty';
 

@@ -1,16 +1,16 @@
 import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { checkExactJson } from '../exact-request.js';
-import { decodeProtobuf } from '../protobuf-request.js';
-import { jsonFields, jsonText } from '../rest/json-request.js';
-import { askedIn, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.js';
-import { decodePrpcJson } from './decode-json.js';
-import { decodePrpcQuery } from './decode-query.js';
-import { utf8Text } from './json-parse.js';
-import type { PrpcEntry } from './method-table.js';
-import type { PrpcEncoding, PrpcMode } from './mode.js';
-import { withOwnNumbers } from './upstream-numbers.js';
-import { parseQuery } from './query-tree.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { checkExactJson } from '../exact-request.ts';
+import { decodeProtobuf } from '../protobuf-request.ts';
+import { jsonFields, jsonText } from '../rest/json-request.ts';
+import { askedIn, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.ts';
+import { decodePrpcJson } from './decode-json.ts';
+import { decodePrpcQuery } from './decode-query.ts';
+import { utf8Text } from './json-parse.ts';
+import type { PrpcEntry } from './method-table.ts';
+import type { PrpcEncoding, PrpcMode } from './mode.ts';
+import { withOwnNumbers } from './upstream-numbers.ts';
+import { parseQuery } from './query-tree.ts';
 
 type Request = MessageShape<DescMessage>;
 

@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
-import { PrpcErrorSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
-import type { ServiceCode } from '../../lib/errors/service-error.js';
-import { asciiJsonString } from './encode-json.js';
+import { PrpcErrorSchema } from '../../../gen/dstack/errors/v1/errors_pb.ts';
+import type { ServiceCode } from '../../lib/errors/service-error.ts';
+import { asciiJsonString } from './encode-json.ts';
 
 /**
  * The body of a failed call in JSON mode: the members of `PrpcError` that are given, indented by two spaces

@@ -1,8 +1,8 @@
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
-import { perObject } from '../../lib/async/per-object.js';
-import { escapeUnit } from '../../lib/encoding/printable.js';
-import { type IntegerKind, type PrpcField, prpcFields, type ScalarKind } from './field-shape.js';
-import { INTEGER_RANGES } from './json-scalar.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { escapeUnit } from '../../lib/encoding/printable.ts';
+import { type IntegerKind, type PrpcField, prpcFields, type ScalarKind } from './field-shape.ts';
+import { INTEGER_RANGES } from './json-scalar.ts';
 
 const EMPTY = 'google.protobuf.Empty';
 

@@ -1,4 +1,4 @@
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
 
 /** A value that its field cannot take. The message is upstream's, which names no field. */
 class FieldError extends ServiceError {

@@ -1,6 +1,6 @@
 import { type DescField, type DescMessage, getOption, ScalarType } from '@bufbuild/protobuf';
-import { omit_empty, prpc_name } from '../../../gen/dstack/options/v1/options_pb.js';
-import { perObject } from '../../lib/async/per-object.js';
+import { omit_empty, prpc_name } from '../../../gen/dstack/options/v1/options_pb.ts';
+import { perObject } from '../../lib/async/per-object.ts';
 
 export type IntegerKind = 'int32' | 'uint32' | 'int64' | 'uint64';
 

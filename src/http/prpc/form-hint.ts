@@ -1,4 +1,4 @@
-import type { PrpcEntry } from './method-table.js';
+import type { PrpcEntry } from './method-table.ts';
 
 /** The start of what `curl -d name=value` sends. No JSON begins like this. */
 const FORM = /^[\w.-]+=/;

@@ -1,7 +1,7 @@
-import { closingQuote } from '../../lib/encoding/json-string.js';
+import { closingQuote } from '../../lib/encoding/json-string.ts';
 import { isUtf8 } from 'node:buffer';
-import { invalidArgument, type ServiceError } from '../../lib/errors/service-error.js';
-import { readEscape } from './json-escape.js';
+import { invalidArgument, type ServiceError } from '../../lib/errors/service-error.ts';
+import { readEscape } from './json-escape.ts';
 
 /** Deepest nesting of objects and lists, the outermost one included. */
 export const MAX_JSON_DEPTH = 64;

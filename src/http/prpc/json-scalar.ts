@@ -1,7 +1,7 @@
-import { decodeHex } from './hex.js';
-import type { IntegerKind, ScalarKind } from './field-shape.js';
-import type { ServiceError } from '../../lib/errors/service-error.js';
-import { isNumberStart, type JsonReader, OPEN_LIST, OPEN_OBJECT, QUOTE } from './json-parse.js';
+import { decodeHex } from './hex.ts';
+import type { IntegerKind, ScalarKind } from './field-shape.ts';
+import type { ServiceError } from '../../lib/errors/service-error.ts';
+import { isNumberStart, type JsonReader, OPEN_LIST, OPEN_OBJECT, QUOTE } from './json-parse.ts';
 
 /** A value of a scalar field as generated messages hold it. */
 export type Scalar = string | Uint8Array | boolean | number | bigint;

@@ -1,4 +1,4 @@
-import { percentDecodeBytes } from './percent-decode.js';
+import { percentDecodeBytes } from './percent-decode.ts';
 
 /**
  * The method name in the path segment after the mount (notes/prpc.md section 1): percent-decoded, then without the

@@ -1,9 +1,9 @@
 import type { DescMethodUnary } from '@bufbuild/protobuf';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { PrpcMount, StatusByCause } from '../handler-options.js';
-import { type MethodBinding, procedureName } from '../method.js';
-import { UnreadData } from '../unread-data.js';
-import { assertPrpcShape } from './field-shape.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { PrpcMount, StatusByCause } from '../handler-options.ts';
+import { type MethodBinding, procedureName } from '../method.ts';
+import { UnreadData } from '../unread-data.ts';
+import { assertPrpcShape } from './field-shape.ts';
 
 export type PrpcStatuses = NonNullable<PrpcMount['statuses']>;
 

@@ -1,5 +1,5 @@
-import { jsonFields, jsonText } from '../rest/json-request.js';
-import { percentDecode } from './percent-decode.js';
+import { jsonFields, jsonText } from '../rest/json-request.ts';
+import { percentDecode } from './percent-decode.ts';
 
 export type PrpcEncoding = 'json' | 'protobuf';
 

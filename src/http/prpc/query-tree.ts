@@ -1,5 +1,5 @@
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { percentDecode } from './percent-decode.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { percentDecode } from './percent-decode.ts';
 
 /** Bracketed levels a key may have; further brackets are part of the last name. */
 const MAX_QUERY_DEPTH = 5;

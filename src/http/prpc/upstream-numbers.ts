@@ -1,7 +1,7 @@
 // Some integer fields have one number in upstream's protos and another in ours. See `prpcNumbers` of `MethodOptions`.
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
-import type { FieldNumbers } from '../method.js';
-import { decoding } from '../protobuf-request.js';
+import type { FieldNumbers } from '../method.ts';
+import { decoding } from '../protobuf-request.ts';
 
 /** @param numbersOf gives the numbers under which a field is written */
 function rewritten(message: Uint8Array, numbersOf: (number: number) => readonly number[]): Uint8Array {

@@ -1,12 +1,12 @@
 import { Readable } from 'node:stream';
-import { PayloadTooLargeError, RateLimitedError } from '../../lib/errors/service-error.js';
-import { type BodyLimits, NO_BODY, readBody } from '../body.js';
-import type { Exchange, ProtocolHandler } from '../exchange.js';
-import type { Pipeline } from '../pipeline.js';
-import type { PlainResponse, PlainRoute } from './plain-route.js';
-import { encodePrpcErrorJson } from '../prpc/encode-error.js';
-import type { Responder } from '../respond.js';
-import { checkGetBody } from '../unread-data.js';
+import { PayloadTooLargeError, RateLimitedError } from '../../lib/errors/service-error.ts';
+import { type BodyLimits, NO_BODY, readBody } from '../body.ts';
+import type { Exchange, ProtocolHandler } from '../exchange.ts';
+import type { Pipeline } from '../pipeline.ts';
+import type { PlainResponse, PlainRoute } from './plain-route.ts';
+import { encodePrpcErrorJson } from '../prpc/encode-error.ts';
+import type { Responder } from '../respond.ts';
+import { checkGetBody } from '../unread-data.ts';
 
 /**
  * The documented plain URLs: exact path, or one with a name at its end (spec/api.md sections 1.1 to 1.3, 3.2).

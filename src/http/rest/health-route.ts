@@ -1,4 +1,4 @@
-import type { PlainRoute } from './plain-route.js';
+import type { PlainRoute } from './plain-route.ts';
 
 /**
  * `GET /health`: `OK` as long as the process answers (notes/prpc.md section 1). For load balancers; reveals nothing

@@ -1,5 +1,5 @@
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { JsonReader, OPEN_OBJECT } from '../prpc/json-parse.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { JsonReader, OPEN_OBJECT } from '../prpc/json-parse.ts';
 
 const MAX_FIELDS = 4096;
 

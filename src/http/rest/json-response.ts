@@ -1,4 +1,4 @@
-import type { PlainResponse } from './plain-route.js';
+import type { PlainResponse } from './plain-route.ts';
 
 /** 200 with a compact JSON body on a line of its own; never cached, since responses are evidence of the moment. */
 export function jsonResponse(body: Readonly<Record<string, unknown>>): PlainResponse & { readonly body: string } {

@@ -1,4 +1,4 @@
-import type { PlainRoute } from './plain-route.js';
+import type { PlainRoute } from './plain-route.ts';
 
 /** Something that counts, in the Prometheus text format 0.0.4. */
 export interface MetricsText {

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { PlainRoute } from './plain-route.js';
-import { packageFolder } from '../../lib/files/build-version.js';
+import type { PlainRoute } from './plain-route.ts';
+import { packageFolder } from '../../lib/files/build-version.ts';
 
 /** The documents in `openapi/`, one for each listener. */
 export type OpenapiDocument =

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { extname, join } from 'node:path';
-import type { PlainRoute } from './plain-route.js';
-import { packageFolder } from '../../lib/files/build-version.js';
+import type { PlainRoute } from './plain-route.ts';
+import { packageFolder } from '../../lib/files/build-version.ts';
 
 /** Nothing runs or is loaded but the page's own files, and no other site can show it in a frame. */
 const PAGE_HEADERS = {

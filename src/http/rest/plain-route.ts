@@ -1,6 +1,6 @@
 import type { Readable } from 'node:stream';
-import type { CallContext } from '../method.js';
-import type { SharedBody } from '../respond.js';
+import type { CallContext } from '../method.ts';
+import type { SharedBody } from '../respond.ts';
 
 /** A request to a documented plain URL. */
 export interface PlainRequest {

@@ -1,34 +1,34 @@
-import { appraise } from '../../attestation/appraisal/appraise.js';
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import type { MeasurementView } from '../../attestation/evidence/measurements.js';
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
+import { appraise } from '../../attestation/appraisal/appraise.ts';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.ts';
+import type { MeasurementView } from '../../attestation/evidence/measurements.ts';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
 import type {
   AppAuthorizer,
   AppOperation,
   Authorization,
   KeyEpochs,
   KmsOperation,
-} from '../authorization/app-authorizer.js';
-import { productOf } from '../../attestation/sev-snp/product.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { callerBootInfo } from './caller-boot-info.js';
-import { checkProof, type ProofRequest, type ProofRules, provenEpochs } from './check-proof.js';
-import { denialInContext, isDenial } from '../authorization/denial.js';
-import { assertSafeCurrentKeys } from '../epochs/compromised-keys.js';
-import { assertBootUnderNewestEpoch } from '../epochs/contract-boot.js';
-import { type EpochRequest, grantEpochs } from '../epochs/grant-epochs.js';
-import type { ReleasePolicy } from '../epochs/release-policy.js';
-import { assertNotReplayed } from '../epochs/replayed-evidence.js';
-import type { ImageRules } from '../../attestation/appraisal/known-images.js';
-import type { Unchecked } from '../../attestation/launch/tdx-launch.js';
-import { withGpuBootRecord } from './gpu-boot-record.js';
-import { explainMissingTicket, withLaunchTicket } from './launch-ticket.js';
-import { assertPassesGate, type ReleaseGates } from '../authorization/release-gate.js';
-import { againstSnpMinimum } from '../authorization/snp-minimum.js';
-import { inImageContext, verifyImage } from './verify-image.js';
+} from '../authorization/app-authorizer.ts';
+import { productOf } from '../../attestation/sev-snp/product.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { callerBootInfo } from './caller-boot-info.ts';
+import { checkProof, type ProofRequest, type ProofRules, provenEpochs } from './check-proof.ts';
+import { denialInContext, isDenial } from '../authorization/denial.ts';
+import { assertSafeCurrentKeys } from '../epochs/compromised-keys.ts';
+import { assertBootUnderNewestEpoch } from '../epochs/contract-boot.ts';
+import { type EpochRequest, grantEpochs } from '../epochs/grant-epochs.ts';
+import type { ReleasePolicy } from '../epochs/release-policy.ts';
+import { assertNotReplayed } from '../epochs/replayed-evidence.ts';
+import type { ImageRules } from '../../attestation/appraisal/known-images.ts';
+import type { Unchecked } from '../../attestation/launch/tdx-launch.ts';
+import { withGpuBootRecord } from './gpu-boot-record.ts';
+import { explainMissingTicket, withLaunchTicket } from './launch-ticket.ts';
+import { assertPassesGate, type ReleaseGates } from '../authorization/release-gate.ts';
+import { againstSnpMinimum } from '../authorization/snp-minimum.ts';
+import { inImageContext, verifyImage } from './verify-image.ts';
 
 /** The checks before every release. Only observers are optional: a check that is left out must not compile. */
 export interface AdmissionRules extends ReleaseGates {

@@ -1,10 +1,10 @@
-import type { MeasurementView } from '../../attestation/evidence/measurements.js';
-import { type BootInfo, bootInfo } from '../../attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
+import type { MeasurementView } from '../../attestation/evidence/measurements.ts';
+import { type BootInfo, bootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
 
 /** By the evidence of a connection, for callers that send no VM configuration. */
 const embedded: Readonly<Record<MeasurementView, (verified: VerifiedAttestation) => BootInfo>> = {

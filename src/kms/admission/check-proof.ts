@@ -1,9 +1,9 @@
 import { timingSafeEqual } from 'node:crypto';
-import { isOrdered } from '../../attestation/evidence/ordered.js';
-import { claimsOfProof, PROOF_BYTES, type ProofEpochs } from '../../lib/crypto/key-proof.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { compromiseOf, type Grant, isCompromised } from '../epochs/compromised-keys.js';
-import type { EpochRequest } from '../epochs/grant-epochs.js';
+import { isOrdered } from '../../attestation/evidence/ordered.ts';
+import { claimsOfProof, PROOF_BYTES, type ProofEpochs } from '../../lib/crypto/key-proof.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { compromiseOf, type Grant, isCompromised } from '../epochs/compromised-keys.ts';
+import type { EpochRequest } from '../epochs/grant-epochs.ts';
 
 export interface ProofRequest extends Pick<EpochRequest, 'verified' | 'boundMachine'> {
   /** Empty or missing for none. */

@@ -1,4 +1,4 @@
-import { invalidArgument } from '../../lib/errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
 
 /** OS images kept by this KMS, and what they measure. */
 export interface ClearableImages {

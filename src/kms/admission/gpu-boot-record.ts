@@ -1,11 +1,11 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { measuredEvents } from '../../attestation/evidence/measured-events.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { gpuBootEvent } from '../../attestation/gpu/boot-event.js';
-import { MAX_SENT_BOOT_RECORD, readBootRecord } from '../../attestation/gpu/boot-record.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { measuredEvents } from '../../attestation/evidence/measured-events.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { gpuBootEvent } from '../../attestation/gpu/boot-event.ts';
+import { MAX_SENT_BOOT_RECORD, readBootRecord } from '../../attestation/gpu/boot-record.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /**
  * `info` with the versions of the caller's GPUs, if the machine measured the hash of `record`. Any other record counts as

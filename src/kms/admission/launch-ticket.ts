@@ -1,9 +1,9 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { saysInvalidTicket } from '../../client/upstream-sentences.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { saysInvalidTicket } from '../../client/upstream-sentences.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
 
 /** Bytes. Policies list hashes for everybody to see, so a short ticket could be guessed. */
 const SHORTEST = 32;

@@ -1,5 +1,5 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
 
 /**
  * The images that this KMS has accepted outside GCP since it started, its own included. Most images describe themselves in

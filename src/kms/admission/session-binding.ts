@@ -1,20 +1,20 @@
-import { appraise } from '../../attestation/appraisal/appraise.js';
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { assertOfCertificate, verifySessionEvidence } from '../../attestation/ra-tls/session.js';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { stripForCertificate } from '../../attestation/wire/strip.js';
-import type { TlsSession } from '../../http/caller/tls-session.js';
-import { SESSION_EXPORTER, sessionReportData } from '../../lib/crypto/session-report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { sessionNotBound } from '../../lib/errors/appraisal-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import type { OwnEvidence } from '../self/own-evidence.js';
-import type { AppAuthorizer } from '../authorization/app-authorizer.js';
-import { againstSnpMinimum } from '../authorization/snp-minimum.js';
+import { appraise } from '../../attestation/appraisal/appraise.ts';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.ts';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { assertOfCertificate, verifySessionEvidence } from '../../attestation/ra-tls/session.ts';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { stripForCertificate } from '../../attestation/wire/strip.ts';
+import type { TlsSession } from '../../http/caller/tls-session.ts';
+import { SESSION_EXPORTER, sessionReportData } from '../../lib/crypto/session-report-data.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { sessionNotBound } from '../../lib/errors/appraisal-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import type { OwnEvidence } from '../self/own-evidence.ts';
+import type { AppAuthorizer } from '../authorization/app-authorizer.ts';
+import { againstSnpMinimum } from '../authorization/snp-minimum.ts';
 
 const CHALLENGE_BYTES = 32;
 /** Seconds in which a challenge must be answered; a quote takes one, more when the device is busy. */

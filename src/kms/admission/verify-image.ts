@@ -1,9 +1,9 @@
-import { checkImage } from '../../attestation/appraisal/image.js';
-import type { NamedImage } from '../../attestation/appraisal/named-image.js';
-import type { ImageRules } from '../../attestation/appraisal/known-images.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import type { Unchecked } from '../../attestation/launch/tdx-launch.js';
-import { withContext } from '../../lib/errors/with-context.js';
+import { checkImage } from '../../attestation/appraisal/image.ts';
+import type { NamedImage } from '../../attestation/appraisal/named-image.ts';
+import type { ImageRules } from '../../attestation/appraisal/known-images.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import type { Unchecked } from '../../attestation/launch/tdx-launch.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
 
 /**
  * Checks that this machine was launched from the OS image it names (notes/kms.md section 14). The name itself is only a

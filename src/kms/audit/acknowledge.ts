@@ -1,14 +1,14 @@
 import { join } from 'node:path';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import type { AuditLog } from './audit-log.js';
-import { headerOfFile } from './read-log.js';
-import { logDirectory } from './epoch-logs.js';
-import type { Growth } from './growth.js';
-import { type OwnLogs, storedLogs } from './log-pages.js';
-import type { PeerLogs } from './peer-logs.js';
-import { deleteFiles, type Retention } from './retention.js';
-import { firstRecordOf, segmentNames } from './segment-files.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import type { AuditLog } from './audit-log.ts';
+import { headerOfFile } from './read-log.ts';
+import { logDirectory } from './epoch-logs.ts';
+import type { Growth } from './growth.ts';
+import { type OwnLogs, storedLogs } from './log-pages.ts';
+import type { PeerLogs } from './peer-logs.ts';
+import { deleteFiles, type Retention } from './retention.ts';
+import { firstRecordOf, segmentNames } from './segment-files.ts';
 
 /** Seconds by which the administrator's clock may differ from that of the KMS. */
 const CLOCK_TOLERANCE = 300;

@@ -1,18 +1,18 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { hex } from '../../lib/encoding/hex.js';
-import { AuditLogError } from '../../lib/errors/audit-log-error.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Log } from '../../lib/log/log.js';
-import type { BackupRecord } from '../backup/create-backup.js';
-import type { AuditKeys, LogCheckpoint } from './log-checkpoint.js';
-import type { Release, ReleaseLog } from '../release/release-log.js';
-import { type Batch, batchAfter, CHECKPOINT_RECORDS, membersOf } from './batch.js';
-import { type ChainEnd, NO_RECORDS } from './chain.js';
-import { LastRoom, LEAVES, partLeftBy } from './last-room.js';
-import type { DiskUsage, RecordStore } from './record-store.js';
-import { releaseMembers } from './release-members.js';
-import { type StartOptions, startRecord } from './start-record.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { AuditLogError } from '../../lib/errors/audit-log-error.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { BackupRecord } from '../backup/create-backup.ts';
+import type { AuditKeys, LogCheckpoint } from './log-checkpoint.ts';
+import type { Release, ReleaseLog } from '../release/release-log.ts';
+import { type Batch, batchAfter, CHECKPOINT_RECORDS, membersOf } from './batch.ts';
+import { type ChainEnd, NO_RECORDS } from './chain.ts';
+import { LastRoom, LEAVES, partLeftBy } from './last-room.ts';
+import type { DiskUsage, RecordStore } from './record-store.ts';
+import { releaseMembers } from './release-members.ts';
+import { type StartOptions, startRecord } from './start-record.ts';
 
 /** Bytes written at once, unless a single record is longer. */
 const MAX_WRITE = 256 * 1024;

@@ -1,7 +1,7 @@
-import type { AuditKeys, LogCheckpoint } from './log-checkpoint.js';
-import { type ChainEnd, recordLine } from './chain.js';
-import { checkpointJson } from './read-checkpoint.js';
-import { FORMAT_VERSION, type SegmentHeader } from './segment.js';
+import type { AuditKeys, LogCheckpoint } from './log-checkpoint.ts';
+import { type ChainEnd, recordLine } from './chain.ts';
+import { checkpointJson } from './read-checkpoint.ts';
+import { FORMAT_VERSION, type SegmentHeader } from './segment.ts';
 
 /** Records after which a checkpoint follows. */
 export const CHECKPOINT_RECORDS = 1_000;

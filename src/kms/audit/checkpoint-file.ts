@@ -1,10 +1,10 @@
 import { join } from 'node:path';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import type { CheckpointMemory, KnownLogs } from './peer-alarms.js';
-import { checkpointJson, MAX_PEER_CHECKPOINTS, readCheckpoint } from './read-checkpoint.js';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import type { CheckpointMemory, KnownLogs } from './peer-alarms.ts';
+import { checkpointJson, MAX_PEER_CHECKPOINTS, readCheckpoint } from './read-checkpoint.ts';
 
 const MAX_BYTES = 256 * 1024;
 const NOTHING_KNOWN: KnownLogs = { checkpoints: [], broken: [] };

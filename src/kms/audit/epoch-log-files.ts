@@ -1,15 +1,15 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, rename, rm, rmdir, truncate } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import type { KmsConfig } from '../config/kms-config.js';
-import { NO_HISTORY } from '../rotation/key-history.js';
-import type { EpochLogs } from '../rotation/next-activation.js';
-import { lockIfPossible } from '../store/open-key-store.js';
-import { logDirectory, loggedEpochs } from './epoch-logs.js';
-import { appsHeldTo, keyHistory, versionsBeforeMark } from './log-history.js';
-import { headerOfFile, readLogFile } from './read-log.js';
-import { type SegmentHeader, writtenAfter } from './segment.js';
-import { SegmentFiles, segmentNames } from './segment-files.js';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { NO_HISTORY } from '../rotation/key-history.ts';
+import type { EpochLogs } from '../rotation/next-activation.ts';
+import { lockIfPossible } from '../store/open-key-store.ts';
+import { logDirectory, loggedEpochs } from './epoch-logs.ts';
+import { appsHeldTo, keyHistory, versionsBeforeMark } from './log-history.ts';
+import { headerOfFile, readLogFile } from './read-log.ts';
+import { type SegmentHeader, writtenAfter } from './segment.ts';
+import { SegmentFiles, segmentNames } from './segment-files.ts';
 
 // What a rotation needs of the audit logs that are not being written.
 

@@ -1,9 +1,9 @@
 // Forecasts when the audit log fills its disk. Time is counted in hours that the KMS has run, so no clock is read.
 import { join } from 'node:path';
 import { z } from 'zod';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import type { DiskUsage } from './record-store.js';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import type { DiskUsage } from './record-store.ts';
 
 const HOUR_MS = 3_600_000;
 /** These four are hours. */

@@ -1,10 +1,10 @@
 import { createHmac } from 'node:crypto';
-import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
-import { recoverSecp256k1 } from '../../lib/crypto/secp256k1.js';
-import { K256Key, messageDigest, signMessage, timestamped } from '../../lib/crypto/sign-message.js';
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { uint64 } from '../../lib/encoding/bytes.js';
+import { hkdfSha256 } from '../../lib/crypto/hkdf.ts';
+import { recoverSecp256k1 } from '../../lib/crypto/secp256k1.ts';
+import { K256Key, messageDigest, signMessage, timestamped } from '../../lib/crypto/sign-message.ts';
+import { hex, parseHex } from '../../lib/encoding/hex.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { uint64 } from '../../lib/encoding/bytes.ts';
 
 /** Where an audit log stood at a time. Byte fields are lower-case hex. */
 export interface LogPosition {

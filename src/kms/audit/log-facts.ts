@@ -1,9 +1,9 @@
 // Folds one audit log into bounded tables of the facts that rotations use (spec/audit-log.md section 6).
 import { z } from 'zod';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { NO_LEAK } from '../epochs/app-leak.js';
-import { RELEASING_METHODS } from '../release/release-log.js';
-import type { LogRecord } from './segment.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { NO_LEAK } from '../epochs/app-leak.ts';
+import { RELEASING_METHODS } from '../release/release-log.ts';
+import type { LogRecord } from './segment.ts';
 
 /** Rows. The callers fit a response of Admin.ListApplications. */
 export const MAX_ROWS = { caller: 20_000, version: 100_000, other: 10_000 };

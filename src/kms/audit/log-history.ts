@@ -1,9 +1,9 @@
 // Answers the questions of a rotation from the summaries of the logs of all root epochs. No function here rejects.
-import { type EarlierVersion, versionName } from '../epochs/app-leak.js';
-import { historyOf, type KeyHistory, NO_HISTORY } from '../rotation/key-history.js';
-import { logDirectories, logDirectory } from './epoch-logs.js';
-import { type Fact, LogFacts } from './log-facts.js';
-import { summarize, type SummaryOptions } from './summary.js';
+import { type EarlierVersion, versionName } from '../epochs/app-leak.ts';
+import { historyOf, type KeyHistory, NO_HISTORY } from '../rotation/key-history.ts';
+import { logDirectories, logDirectory } from './epoch-logs.ts';
+import { type Fact, LogFacts } from './log-facts.ts';
+import { summarize, type SummaryOptions } from './summary.ts';
 
 /** By folder, a reading that has yet to begin. The marks of one policy share it. */
 const readings = new Map<string, ReturnType<typeof newestFirst>>();

@@ -1,12 +1,12 @@
 import { constants } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { AuditLog } from './audit-log.js';
-import { headerOfFile } from './read-log.js';
-import { logDirectory, loggedEpochs } from './epoch-logs.js';
-import { firstRecordOf, segmentNames } from './segment-files.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { AuditLog } from './audit-log.ts';
+import { headerOfFile } from './read-log.ts';
+import { logDirectory, loggedEpochs } from './epoch-logs.ts';
+import { firstRecordOf, segmentNames } from './segment-files.ts';
 
 export const PAGE_BYTES = 256 * 1024;
 /** Milliseconds within which two changes of a folder may get the same time. */

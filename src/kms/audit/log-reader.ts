@@ -1,5 +1,5 @@
-import { type ChainEnd, follow, NO_RECORDS, statedEnd } from './chain.js';
-import { headerOf, type LogRecord, parseRecord, type SegmentHeader, unknownVersion, writtenAfter } from './segment.js';
+import { type ChainEnd, follow, NO_RECORDS, statedEnd } from './chain.ts';
+import { headerOf, type LogRecord, parseRecord, type SegmentHeader, unknownVersion, writtenAfter } from './segment.ts';
 
 const NEWLINE = 0x0a;
 /** Bytes: no record is shorter than its hash. */

@@ -1,6 +1,6 @@
-import { gauge, type Metric } from '../../lib/metrics/metric.js';
-import type { AuditLog } from './audit-log.js';
-import type { AuditForecast } from './growth.js';
+import { gauge, type Metric } from '../../lib/metrics/metric.ts';
+import type { AuditLog } from './audit-log.ts';
+import type { AuditForecast } from './growth.ts';
 
 export function auditMetrics(audit: AuditLog, forecast: AuditForecast | null): readonly Metric[] {
   return [

@@ -1,4 +1,4 @@
-import type { LogCheckpoint } from './log-checkpoint.js';
+import type { LogCheckpoint } from './log-checkpoint.ts';
 
 /** What a URL of `core.audit.peers` led to. */
 export interface PeerAddress {

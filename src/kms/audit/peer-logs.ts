@@ -1,8 +1,8 @@
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { Log } from '../../lib/log/log.js';
-import { isSignedBy, type LogCheckpoint } from './log-checkpoint.js';
-import { gauge, type Metric } from '../../lib/metrics/metric.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { isSignedBy, type LogCheckpoint } from './log-checkpoint.ts';
+import { gauge, type Metric } from '../../lib/metrics/metric.ts';
 import {
   alarmsIn,
   type CheckpointMemory,
@@ -11,8 +11,8 @@ import {
   type PeerAlarms,
   withoutAlarm,
   type PeerAddress,
-} from './peer-alarms.js';
-import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
+} from './peer-alarms.ts';
+import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.ts';
 
 /** Milliseconds for all requests to one peer. */
 const PATIENCE_MS = 30_000;

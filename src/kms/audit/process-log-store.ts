@@ -1,6 +1,6 @@
-import type { RecordLog } from '../../lib/log/log.js';
-import { NO_RECORDS } from './chain.js';
-import type { RecordStore } from './record-store.js';
+import type { RecordLog } from '../../lib/log/log.ts';
+import { NO_RECORDS } from './chain.ts';
+import type { RecordStore } from './record-store.ts';
 
 /**
  * For a KMS without a disk of its own: every record becomes a line of the process's log, in a chain that begins anew

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import { FormatError } from '../../lib/errors/format-error.js';
-import { rootOf } from './log-checkpoint.js';
-import { follow, statedEnd } from './chain.js';
-import { headerOf, type LogRecord, parseRecord, type SegmentHeader } from './segment.js';
-import { checkpointIn, LogCheck, type LogReport, type VerifyLogOptions } from './verify-log.js';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import { rootOf } from './log-checkpoint.ts';
+import { follow, statedEnd } from './chain.ts';
+import { headerOf, type LogRecord, parseRecord, type SegmentHeader } from './segment.ts';
+import { checkpointIn, LogCheck, type LogReport, type VerifyLogOptions } from './verify-log.ts';
 
 /** Records are held in memory. */
 const MAX_MIB = 512;

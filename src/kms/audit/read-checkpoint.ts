@@ -1,6 +1,6 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { AuditCheckpoint, Fields } from '../../client/messages.js';
-import type { LogCheckpoint } from './log-checkpoint.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { AuditCheckpoint, Fields } from '../../client/messages.ts';
+import type { LogCheckpoint } from './log-checkpoint.ts';
 
 /** Checkpoints of other logs that one KMS shows. */
 export const MAX_PEER_CHECKPOINTS = 64;

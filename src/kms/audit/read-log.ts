@@ -2,10 +2,10 @@ import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { LogReader } from './log-reader.js';
-import { headerOf, type LogRecord, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
-import { MAX_SEGMENT, segmentNames } from './segment-files.js';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { LogReader } from './log-reader.ts';
+import { headerOf, type LogRecord, parseRecord, type SegmentHeader, writtenAfter } from './segment.ts';
+import { MAX_SEGMENT, segmentNames } from './segment-files.ts';
 
 const READS = 3;
 /** Bytes that hold the first record of a file. */

@@ -1,4 +1,4 @@
-import type { ChainEnd } from './chain.js';
+import type { ChainEnd } from './chain.ts';
 
 /** The log as it was found at start. */
 export interface FoundLog {

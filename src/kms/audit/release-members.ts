@@ -1,11 +1,11 @@
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { stripForCertificate } from '../../attestation/wire/strip.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { AuditKeys } from './log-checkpoint.js';
-import { foundTcbStatus, type Release } from '../release/release-log.js';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { stripForCertificate } from '../../attestation/wire/strip.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { AuditKeys } from './log-checkpoint.ts';
+import { foundTcbStatus, type Release } from '../release/release-log.ts';
 
 /** Once for each connection: a caller's evidence does not change. */
 const evidenceDigest = perObject(({ attestation }: VerifiedAttestation) => ({

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { readLogFile, readPart } from './read-log.js';
-import { parseRecord } from './segment.js';
-import { segmentNames } from './segment-files.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { readLogFile, readPart } from './read-log.ts';
+import { parseRecord } from './segment.ts';
+import { segmentNames } from './segment-files.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 const CLOCK_FILE = 'retention.json';
 const MAX_BYTES = 1024;

@@ -1,15 +1,15 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { Log } from '../../lib/log/log.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { firstRecordIn } from './read-log.js';
-import { recordTimes, RetentionClock } from './retention-clock.js';
-import { headerOf, type LogRecord } from './segment.js';
-import { segmentNames } from './segment-files.js';
-import { type LogSummary, summarize } from './summary.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { firstRecordIn } from './read-log.ts';
+import { recordTimes, RetentionClock } from './retention-clock.ts';
+import { headerOf, type LogRecord } from './segment.ts';
+import { segmentNames } from './segment-files.ts';
+import { type LogSummary, summarize } from './summary.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

@@ -1,15 +1,15 @@
 import { type BigIntStats, constants, existsSync } from 'node:fs';
 import { copyFile, type FileHandle, lstat, mkdir, open, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { diskSpaceAt } from '../../lib/files/disk-space.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { whyUnwritable } from '../../lib/files/why-unwritable.js';
-import { LOCK_FILE, type LockFile, whyUnlockable } from '../store/directory-lock.js';
-import { freeBytesAt, whyUnopenable } from '../store/disk-probes.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { type ChainEnd, NO_RECORDS } from './chain.js';
-import type { DiskUsage, FoundLog, RecordStore } from './record-store.js';
-import { latestTimeOf, readSegment, unknownVersion } from './segment.js';
+import { diskSpaceAt } from '../../lib/files/disk-space.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { whyUnwritable } from '../../lib/files/why-unwritable.ts';
+import { LOCK_FILE, type LockFile, whyUnlockable } from '../store/directory-lock.ts';
+import { freeBytesAt, whyUnopenable } from '../store/disk-probes.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { type ChainEnd, NO_RECORDS } from './chain.ts';
+import type { DiskUsage, FoundLog, RecordStore } from './record-store.ts';
+import { latestTimeOf, readSegment, unknownVersion } from './segment.ts';
 
 /** `audit-<number of the first record>.jsonl`, so that names sort like the records. */
 const SEGMENT = /^audit-(\d{15})\.jsonl$/;

@@ -1,6 +1,6 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
-import { type ChainEnd, follow } from './chain.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
+import { type ChainEnd, follow } from './chain.ts';
 
 /**
  * `segment.version` in the first record of each file; a file without it has version 1. Later versions must keep the

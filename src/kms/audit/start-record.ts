@@ -1,7 +1,7 @@
-import type { Log } from '../../lib/log/log.js';
-import type { BackupPolicy } from '../backup/holders.js';
-import { membersOf } from './batch.js';
-import type { FoundLog, RecordStore } from './record-store.js';
+import type { Log } from '../../lib/log/log.ts';
+import type { BackupPolicy } from '../backup/holders.ts';
+import { membersOf } from './batch.ts';
+import type { FoundLog, RecordStore } from './record-store.ts';
 
 export interface StartOptions {
   readonly store: RecordStore;

@@ -2,12 +2,12 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
-import { freeBytesAt } from '../store/disk-probes.js';
-import { type ChainEnd, follow, NO_RECORDS, recordLine } from './chain.js';
-import { type Fact, factSchema, LogFacts } from './log-facts.js';
-import { readLines } from './read-log.js';
-import { parseRecord } from './segment.js';
+import { DurableFiles, isTemporary } from '../../lib/files/durable-files.ts';
+import { freeBytesAt } from '../store/disk-probes.ts';
+import { type ChainEnd, follow, NO_RECORDS, recordLine } from './chain.ts';
+import { type Fact, factSchema, LogFacts } from './log-facts.ts';
+import { readLines } from './read-log.ts';
+import { parseRecord } from './segment.ts';
 
 export const SUMMARY_FILE = 'summary';
 const FACTS_PER_LINE = 100;

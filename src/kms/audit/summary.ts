@@ -1,15 +1,15 @@
 // Keeps the summary of a log up to date, by reading only the records that it lacks.
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { fileVersion } from '../../lib/files/bounded-file.js';
-import { follow, NO_RECORDS, statedEnd } from './chain.js';
-import { logDirectories } from './epoch-logs.js';
-import { LogFacts } from './log-facts.js';
-import { headerOfFile, readLines, readPart } from './read-log.js';
-import { parseRecord, unknownVersion } from './segment.js';
-import { segmentNames } from './segment-files.js';
-import { loadSummary, saveSummary, type StoredSummary, SUMMARY_FILE } from './summary-file.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { fileVersion } from '../../lib/files/bounded-file.ts';
+import { follow, NO_RECORDS, statedEnd } from './chain.ts';
+import { logDirectories } from './epoch-logs.ts';
+import { LogFacts } from './log-facts.ts';
+import { headerOfFile, readLines, readPart } from './read-log.ts';
+import { parseRecord, unknownVersion } from './segment.ts';
+import { segmentNames } from './segment-files.ts';
+import { loadSummary, saveSummary, type StoredSummary, SUMMARY_FILE } from './summary-file.ts';
 
 /** Records after which a long reading stores its result, and can be stopped. */
 const STEP_RECORDS = 100_000;

@@ -1,14 +1,14 @@
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { isSignedBy, type LogCheckpoint } from './log-checkpoint.js';
-import { CHECKPOINT_RECORDS } from './batch.js';
-import type { ChainEnd } from './chain.js';
-import { type LinkedRecord, LogReader, recordRange } from './log-reader.js';
-import { readCheckpoint } from './read-checkpoint.js';
-import { readLogFile } from './read-log.js';
-import { type Expiry, expiryIn } from './retention.js';
-import { latestTimeOf, type LogRecord, type SegmentHeader } from './segment.js';
-import { segmentNames } from './segment-files.js';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { isSignedBy, type LogCheckpoint } from './log-checkpoint.ts';
+import { CHECKPOINT_RECORDS } from './batch.ts';
+import type { ChainEnd } from './chain.ts';
+import { type LinkedRecord, LogReader, recordRange } from './log-reader.ts';
+import { readCheckpoint } from './read-checkpoint.ts';
+import { readLogFile } from './read-log.ts';
+import { type Expiry, expiryIn } from './retention.ts';
+import { latestTimeOf, type LogRecord, type SegmentHeader } from './segment.ts';
+import { segmentNames } from './segment-files.ts';
 
 /** A KMS signs at the end of the write that passes its interval, and one write has some hundred records at most. */
 const MAX_UNSIGNED = 2 * CHECKPOINT_RECORDS;

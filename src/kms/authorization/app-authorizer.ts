@@ -1,5 +1,5 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import type { SnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { SnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.ts';
 
 /** Operations, by the names that policy services know (notes/epochs.md section 9.1). */
 export type AppOperation = 'app_get_key' | 'app_get_cert';

@@ -1,7 +1,7 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
 
 /** True when the policy clearly refused, as opposed to not answering. */
 export function isDenial(error: unknown): error is AppraisalError | PolicyError {

@@ -1,12 +1,12 @@
-import { type PlatformEvidence, teeVariantOf } from '../../attestation/evidence/attestation.js';
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
-import { gcpProjectOf } from '../../attestation/tpm/gcp-project.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { orNull } from '../../lib/errors/base.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
+import { type PlatformEvidence, teeVariantOf } from '../../attestation/evidence/attestation.ts';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.ts';
+import { gcpProjectOf } from '../../attestation/tpm/gcp-project.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
 
 /**
  * The setting that opens each platform's gate, and the gate's name in refusals; null for TDX, which has no gate, and

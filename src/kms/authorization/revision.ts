@@ -1,8 +1,8 @@
 // The number of a policy, by which an older copy is told from the newest (spec/policy-revisions.md).
 import { hash } from 'node:crypto';
 import { z } from 'zod';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 export interface Revision {
   /** 0 for a policy without numbers. */

@@ -1,7 +1,7 @@
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { judgeFirmware } from '../../attestation/sev-snp/firmware.js';
-import { type SnpTcbRequirement, type SnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
-import { type AppAuthorizer, forwardingTo } from './app-authorizer.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { judgeFirmware } from '../../attestation/sev-snp/firmware.ts';
+import { type SnpTcbRequirement, type SnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.ts';
+import { type AppAuthorizer, forwardingTo } from './app-authorizer.ts';
 
 /**
  * The evidence with the TCB status that the policy's present minimum gives it. Applied to each decision, since verified

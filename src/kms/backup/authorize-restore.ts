@@ -1,13 +1,13 @@
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import type { AdmissionRules } from '../admission/admit.js';
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
-import { isDenial } from '../authorization/denial.js';
-import { ownBootInfo, type OwnEvidence, verifyOwnEvidence } from '../self/own-evidence.js';
-import type { BackupHeader } from './backup-file.js';
-import { hashesIn } from './backup-state.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import type { AdmissionRules } from '../admission/admit.ts';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
+import { isDenial } from '../authorization/denial.ts';
+import { ownBootInfo, type OwnEvidence, verifyOwnEvidence } from '../self/own-evidence.ts';
+import type { BackupHeader } from './backup-file.ts';
+import { hashesIn } from './backup-state.ts';
 
 export interface RestoreRules extends Pick<AdmissionRules, 'authorizer' | 'appraisal'> {
   readonly evidence: OwnEvidence;

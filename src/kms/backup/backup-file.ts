@@ -1,10 +1,10 @@
 // The stored format of a backup (spec/backup.md section 1).
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import type { BackupPolicy, Holder } from './holders.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { JsonFields } from '../../lib/encoding/json-fields.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import type { BackupPolicy, Holder } from './holders.ts';
 
 const FORMAT = 'dstack-kms-backup';
 /** The one that is written. In version 1 a share does not name its backup. */

@@ -1,13 +1,13 @@
 // A backup holds a state besides its keys (spec/backup.md section 1.1). The part that must not get lost is a stanza in
 // each share: age skips it, and the roots sign it with the header.
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import type { HeldHashes } from '../epochs/served-epochs.js';
-import type { ServedRecord } from '../keys/stored-epochs.js';
-import { readSentRecord, type SentRecord, servedUpTo, writeSentRecord } from '../epochs/served-record.js';
-import { hashesOf } from '../keys/keyring.js';
-import type { Backup, BackupHeader } from './backup-file.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import type { HeldHashes } from '../epochs/served-epochs.ts';
+import type { ServedRecord } from '../keys/stored-epochs.ts';
+import { readSentRecord, type SentRecord, servedUpTo, writeSentRecord } from '../epochs/served-record.ts';
+import { hashesOf } from '../keys/keyring.ts';
+import type { Backup, BackupHeader } from './backup-file.ts';
 
 const TYPE = 'dstack-kms-state';
 const STANZA = new RegExp(`\n-> ${TYPE} (\\d{1,4}) (\\d{1,4}) ([0-9a-f]{64})(?: ([!-~]{1,253}))?\n`);

@@ -1,13 +1,13 @@
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { RootRotation } from '../rotation/root-rotation.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
-import type { KmsKeyDependencies } from '../release/release-kms-keys.js';
-import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';
-import type { BackupPolicy } from './holders.js';
-import { sealBackup } from './seal.js';
-import { backupId } from './signatures.js';
-import type { Keyring } from '../keys/keyring.js';
-import { PARTIAL_RECORD, readState } from './backup-state.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { RootRotation } from '../rotation/root-rotation.ts';
+import type { ServedEpochs } from '../epochs/served-epochs.ts';
+import type { KmsKeyDependencies } from '../release/release-kms-keys.ts';
+import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.ts';
+import type { BackupPolicy } from './holders.ts';
+import { sealBackup } from './seal.ts';
+import { backupId } from './signatures.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import { PARTIAL_RECORD, readState } from './backup-state.ts';
 
 /** What the audit log says about a backup. */
 export interface BackupRecord extends BackupPolicy {

@@ -1,5 +1,5 @@
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { ageEncrypt } from './age.js';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { ageEncrypt } from './age.ts';
 
 export interface Holder {
   readonly name: string;

@@ -1,13 +1,13 @@
 // Shamir's scheme turns wrong or missing shares into a wrong secret without an error. So it splits a key for an AEAD, and
 // not the roots themselves (spec/backup.md section 1).
 import { createCipheriv, createDecipheriv } from 'node:crypto';
-import { P256Key } from '../../lib/crypto/p256.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { K256Key } from '../../lib/crypto/sign-message.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { ageEncrypt } from './age.js';
+import { P256Key } from '../../lib/crypto/p256.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { K256Key } from '../../lib/crypto/sign-message.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { ageEncrypt } from './age.ts';
 import {
   type Backup,
   BACKUP_VERSION,
@@ -15,10 +15,10 @@ import {
   headerBytes,
   type HolderEntry,
   shareContext,
-} from './backup-file.js';
-import { type KmsState, readState, writeState } from './backup-state.js';
-import type { BackupPolicy } from './holders.js';
-import { signBackup } from './signatures.js';
+} from './backup-file.ts';
+import { type KmsState, readState, writeState } from './backup-state.ts';
+import type { BackupPolicy } from './holders.ts';
+import { signBackup } from './signatures.ts';
 
 const CIPHER = 'aes-256-gcm';
 const KEY_BYTES = 32;

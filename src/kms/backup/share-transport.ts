@@ -1,9 +1,9 @@
 // How a share travels from its holder to an attested KMS (spec/backup.md section 3).
-import { taggedReportData } from '../../lib/crypto/report-data.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { ageDecrypt, ageEncrypt, type AgeKey } from './age.js';
-import { type BackupHeader, MAX_ENCRYPTED_SHARE } from './backup-file.js';
-import { shareLength } from './seal.js';
+import { taggedReportData } from '../../lib/crypto/report-data.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { ageDecrypt, ageEncrypt, type AgeKey } from './age.ts';
+import { type BackupHeader, MAX_ENCRYPTED_SHARE } from './backup-file.ts';
+import { shareLength } from './seal.ts';
 
 export const CHALLENGE_BYTES = 32;
 

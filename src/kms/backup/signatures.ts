@@ -1,12 +1,12 @@
-import { KeyMaterialError } from '../../lib/crypto/key-error.js';
-import { recoverSecp256k1 } from '../../lib/crypto/secp256k1.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { type K256Key, messageDigest, signMessage } from '../../lib/crypto/sign-message.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { orNull } from '../../lib/errors/base.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import { type Backup, headerBytes } from './backup-file.js';
-import { hashesIn, readState } from './backup-state.js';
+import { KeyMaterialError } from '../../lib/crypto/key-error.ts';
+import { recoverSecp256k1 } from '../../lib/crypto/secp256k1.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { type K256Key, messageDigest, signMessage } from '../../lib/crypto/sign-message.ts';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
+import { orNull } from '../../lib/errors/base.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import { type Backup, headerBytes } from './backup-file.ts';
+import { hashesIn, readState } from './backup-state.ts';
 
 const PREFIX = 'dstack-kms-backup-v1';
 const NO_APP = new Uint8Array();

@@ -1,16 +1,16 @@
 import { createHmac } from 'node:crypto';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { Log } from '../../lib/log/log.js';
-import type { Keyring } from '../keys/keyring.js';
-import { canonicalText } from '../replicas/shared-settings.js';
-import { readBackup } from './backup-file.js';
-import { hashesIn, readState } from './backup-state.js';
-import type { BackupPolicy } from './holders.js';
-import { backupId, verifyBackup } from './signatures.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import { canonicalText } from '../replicas/shared-settings.ts';
+import { readBackup } from './backup-file.ts';
+import { hashesIn, readState } from './backup-state.ts';
+import type { BackupPolicy } from './holders.ts';
+import { backupId, verifyBackup } from './signatures.ts';
 
 export interface StoredBackupsOptions {
   /** null when backups are off. */

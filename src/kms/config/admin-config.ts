@@ -1,14 +1,14 @@
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { adminTlsOf, adminTlsTable } from './admin-tls.js';
-import { foldListeners } from './kms-listeners.js';
-import { parseConfig } from '../../lib/config/load-file.js';
+import { adminTlsOf, adminTlsTable } from './admin-tls.ts';
+import { foldListeners } from './kms-listeners.ts';
+import { parseConfig } from '../../lib/config/load-file.ts';
 import {
   checkProxyProtocol,
   proxyProtocolKeys,
   withTrustedProxies,
-} from '../../daemon/config/proxy-protocol-config.js';
-import { camelCased, hexTextOrBlank, pathOrBlank, pathValue, listenHost } from '../../lib/config/values.js';
+} from '../../daemon/config/proxy-protocol-config.ts';
+import { camelCased, hexTextOrBlank, pathOrBlank, pathValue, listenHost } from '../../lib/config/values.ts';
 
 export type AdminConfig = ReturnType<typeof adminOf>;
 export type AdminTcpConfig = NonNullable<AdminConfig['tcp']>;

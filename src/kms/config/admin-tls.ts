@@ -1,10 +1,10 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { z } from 'zod';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { readConfiguredText } from '../../lib/config/load-file.js';
-import { alwaysOff, ignored } from '../../lib/config/unsupported.js';
-import { pathOrBlank } from '../../lib/config/values.js';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
+import { alwaysOff, ignored } from '../../lib/config/unsupported.ts';
+import { pathOrBlank } from '../../lib/config/values.ts';
 
 /** PEM files of the operator, or `rpc` for the certificate of the main listener. */
 export type AdminTls = 'rpc' | { readonly key: string; readonly certs: string };

@@ -1,8 +1,8 @@
 import { z } from 'zod';
-import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.js';
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import { SHARED_ENCLAVE_DEVICE_ID } from '../../attestation/evidence/legacy-device-id.js';
-import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
+import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.ts';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.ts';
+import { SHARED_ENCLAVE_DEVICE_ID } from '../../attestation/evidence/legacy-device-id.ts';
+import { camelCased, enumValue, hexText } from '../../lib/config/values.ts';
 
 const list = z.array(hexText(32)).max(65_536).nullable().default(null);
 const status = enumValue(TCB_STATUSES).refine((text) => text !== 'Revoked', 'Revoked is never accepted');

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { camelCased, pathValue } from '../../lib/config/values.js';
+import { camelCased, pathValue } from '../../lib/config/values.ts';
 
 const MIB = 1024 * 1024;
 

@@ -1,10 +1,10 @@
 import { z } from 'zod';
-import { chainOf, chainTable } from './chain-config.js';
-import { providerProblems } from './chain-rules.js';
-import { pinnedCas } from './pinned-cas.js';
-import { chosen } from '../../daemon/config/weak-choices.js';
-import { duration } from '../../lib/config/duration.js';
-import { camelCased, pathOrBlank } from '../../lib/config/values.js';
+import { chainOf, chainTable } from './chain-config.ts';
+import { providerProblems } from './chain-rules.ts';
+import { pinnedCas } from './pinned-cas.ts';
+import { chosen } from '../../daemon/config/weak-choices.ts';
+import { duration } from '../../lib/config/duration.ts';
+import { camelCased, pathOrBlank } from '../../lib/config/values.ts';
 
 export type AuthApiConfig = ReturnType<typeof authApiOf>;
 

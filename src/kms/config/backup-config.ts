@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { FormatError } from '../../lib/errors/format-error.js';
-import { textValue } from '../../lib/config/values.js';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import { textValue } from '../../lib/config/values.ts';
 
 /** The checksum is verified at start, by encrypting to the key. */
 const recipient = textValue((text) => {

@@ -1,8 +1,8 @@
 import { z } from 'zod';
-import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
-import { duration } from '../../lib/config/duration.js';
-import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
-import { providerCas } from './pinned-cas.js';
+import { isLoopbackUrl } from '../../lib/encoding/loopback.ts';
+import { duration } from '../../lib/config/duration.ts';
+import { camelCased, enumValue, hexText } from '../../lib/config/values.ts';
+import { providerCas } from './pinned-cas.ts';
 
 /** Stands for a provider's key in its URL or headers. */
 export const KEY_MARK = '{key}';

@@ -1,8 +1,8 @@
 // A chain's providers beyond loopback must meet these rules, so that no single party decides (spec/chain.md section 3.1).
-import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
-import { type ChainConfig, isOpenToOthers } from './chain-config.js';
-import { sharedCa } from './shared-ca.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import { isLoopbackUrl } from '../../lib/encoding/loopback.ts';
+import { type ChainConfig, isOpenToOthers } from './chain-config.ts';
+import { sharedCa } from './shared-ca.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** The settings of `core.auth_api` that waive a rule each. */
 export interface ChainWaivers {

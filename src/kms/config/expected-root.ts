@@ -1,4 +1,4 @@
-import { hex, readHex } from '../../lib/encoding/hex.js';
+import { hex, readHex } from '../../lib/encoding/hex.ts';
 
 const HASH_BYTES = 32;
 const KEY_BYTES = 33;

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { hexTextOrBlank, pathOrBlank } from '../../lib/config/values.js';
+import { hexTextOrBlank, pathOrBlank } from '../../lib/config/values.ts';
 
 /** Source of the KMS's own evidence. */
 export type KmsEvidenceConfig =

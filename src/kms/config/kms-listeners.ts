@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { parseConfig } from '../../lib/config/load-file.js';
-import { isTable, mergeDocuments, valueAt } from '../../lib/config/merge.js';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { parseConfig } from '../../lib/config/load-file.ts';
+import { isTable, mergeDocuments, valueAt } from '../../lib/config/merge.ts';
 
 const PROXY_KEYS = ['proxy_protocol', 'trusted_proxies'] as const;
 

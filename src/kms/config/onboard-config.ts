@@ -3,9 +3,9 @@ import {
   checkProxyProtocol,
   proxyProtocolKeys,
   withTrustedProxies,
-} from '../../daemon/config/proxy-protocol-config.js';
-import { ignored, replaced } from '../../lib/config/unsupported.js';
-import { camelCased, hostValue, listenHost } from '../../lib/config/values.js';
+} from '../../daemon/config/proxy-protocol-config.ts';
+import { ignored, replaced } from '../../lib/config/unsupported.ts';
+import { camelCased, hostValue, listenHost } from '../../lib/config/values.ts';
 
 /** `core.onboard`: the service of a KMS that has no keys yet. */
 export const onboardTable = z

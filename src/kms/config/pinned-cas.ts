@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { z } from 'zod';
-import { decodePem, PemError } from '../../lib/encoding/pem.js';
-import { certificatePem } from '../../lib/x509/pem.js';
+import { decodePem, PemError } from '../../lib/encoding/pem.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
 
 const MAX_CERTIFICATES = 16;
 

@@ -1,8 +1,8 @@
 import { z } from 'zod';
-import { readGcpProject } from '../../attestation/platform-rules.js';
-import { PLATFORMS } from '../../attestation/tee-variant.js';
-import { enumValue } from '../../lib/config/values.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { readGcpProject } from '../../attestation/platform-rules.ts';
+import { PLATFORMS } from '../../attestation/tee-variant.ts';
+import { enumValue } from '../../lib/config/values.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
 
 const MAX_NAMES = 256;
 

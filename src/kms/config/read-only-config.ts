@@ -1,11 +1,11 @@
 import { z } from 'zod';
-import { adminTlsOf, adminTlsTable } from './admin-tls.js';
+import { adminTlsOf, adminTlsTable } from './admin-tls.ts';
 import {
   checkProxyProtocol,
   proxyProtocolKeys,
   withTrustedProxies,
-} from '../../daemon/config/proxy-protocol-config.js';
-import { camelCased, listenHost } from '../../lib/config/values.js';
+} from '../../daemon/config/proxy-protocol-config.ts';
+import { camelCased, listenHost } from '../../lib/config/values.ts';
 
 /** `core.read_only`: the listener with the public methods of the KMS. Upstream dstack calls it `listeners.public`. */
 export const readOnlyTable = z

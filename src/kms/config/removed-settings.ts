@@ -1,4 +1,4 @@
-import type { RemovedSetting } from '../../lib/config/unsupported.js';
+import type { RemovedSetting } from '../../lib/config/unsupported.ts';
 
 /** The KMS refuses these settings by name. CHANGELOG.md has the same steps. */
 export const REMOVED_KMS_SETTINGS: readonly RemovedSetting[] = [

@@ -4,9 +4,9 @@ import {
   checkProxyProtocol,
   proxyProtocolKeys,
   withTrustedProxies,
-} from '../../daemon/config/proxy-protocol-config.js';
-import { alwaysOff, ignored } from '../../lib/config/unsupported.js';
-import { camelCased, hostValue, pathValue, listenHost } from '../../lib/config/values.js';
+} from '../../daemon/config/proxy-protocol-config.ts';
+import { alwaysOff, ignored } from '../../lib/config/unsupported.ts';
+import { camelCased, hostValue, pathValue, listenHost } from '../../lib/config/values.ts';
 
 const path = pathValue.optional();
 

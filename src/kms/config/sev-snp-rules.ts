@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { attestationTable } from '../../verifier/config/attestation-config.js';
-import { appraisalPolicyOf, type appraisalTable } from './appraisal-config.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import { attestationTable } from '../../verifier/config/attestation-config.ts';
+import { appraisalPolicyOf, type appraisalTable } from './appraisal-config.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** `core.attestation`, with the setting that only a KMS has. */
 export const kmsAttestationTable = attestationTable.safeExtend({

@@ -1,7 +1,7 @@
 // Decides whether one CA can vouch for a quorum of a chain's endpoints (spec/chain.md section 3.1).
 import { X509Certificate } from 'node:crypto';
-import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
-import type { ChainConfig } from './chain-config.js';
+import { isLoopbackUrl } from '../../lib/encoding/loopback.ts';
+import type { ChainConfig } from './chain-config.ts';
 
 const LEGAL_FORM = /\b(the|inc|llc|ltd|limited|corp|corporation|co|gmbh|ag|nv|sa)\b/g;
 

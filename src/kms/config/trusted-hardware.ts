@@ -1,4 +1,4 @@
-import type { KmsConfig } from './kms-config.js';
+import type { KmsConfig } from './kms-config.ts';
 
 /** True when evidence, the KMS's own or that of its callers, need not come from hardware. */
 export function trustsSimulatedHardware({ attestation, evidence }: KmsConfig): boolean {

@@ -1,8 +1,8 @@
 // The settings of the KMS that are refused together, since they would give keys away or trap the root.
-import { isLoopback, isLoopbackUrl } from '../../lib/encoding/loopback.js';
-import { replacesRoots, type RootFiles } from '../../verifier/config/root-ca-config.js';
-import { type AdminConfig, isOpenToAll, MIN_TOKEN } from './admin-config.js';
-import type { AuthApiConfig } from './auth-api-config.js';
+import { isLoopback, isLoopbackUrl } from '../../lib/encoding/loopback.ts';
+import { replacesRoots, type RootFiles } from '../../verifier/config/root-ca-config.ts';
+import { type AdminConfig, isOpenToAll, MIN_TOKEN } from './admin-config.ts';
+import type { AuthApiConfig } from './auth-api-config.ts';
 
 /**
  * When root keys may leave for another KMS that the policy lists. `window`: only while an administrator has opened the

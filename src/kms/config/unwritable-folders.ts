@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { whyCacheUnwritable, whyUnwritable } from '../../lib/files/why-unwritable.js';
-import type { KmsConfig } from './kms-config.js';
+import { whyCacheUnwritable, whyUnwritable } from '../../lib/files/why-unwritable.ts';
+import type { KmsConfig } from './kms-config.ts';
 
 export interface UnwritableFolder {
   readonly setting: string;

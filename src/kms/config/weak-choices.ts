@@ -1,5 +1,5 @@
-import { acceptsOutdated, chosen } from '../../daemon/config/weak-choices.js';
-import type { KmsConfig } from './kms-config.js';
+import { acceptsOutdated, chosen } from '../../daemon/config/weak-choices.ts';
+import type { KmsConfig } from './kms-config.ts';
 
 const LONG_GRACE_SECONDS = 90 * 86_400;
 

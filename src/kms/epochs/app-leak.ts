@@ -1,10 +1,10 @@
 // The leak of one application's keys, as a replica records it and tells its peers (spec/key-release.md section 7).
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
-import { uint32 } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import type { RootEpoch } from '../keys/root-keys.js';
-import type { AppLeak } from '../keys/stored-epochs.js';
+import { uint32 } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import type { RootEpoch } from '../keys/root-keys.ts';
+import type { AppLeak } from '../keys/stored-epochs.ts';
 
 /** A version that got keys before a leak was recorded, with the first and the highest app epoch that it got. */
 export interface EarlierVersion {

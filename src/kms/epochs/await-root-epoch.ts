@@ -1,11 +1,11 @@
-import { messageChain } from '../../lib/errors/base.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { ServedEpochs } from './served-epochs.js';
-import { currentRootEpoch, hashesOf, type PublicRoots } from '../keys/keyring.js';
-import type { Readiness } from '../health/readiness.js';
-import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
-import type { AppAuthorizer } from '../authorization/app-authorizer.js';
-import type { Log } from '../../lib/log/log.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import type { ServedEpochs } from './served-epochs.ts';
+import { currentRootEpoch, hashesOf, type PublicRoots } from '../keys/keyring.ts';
+import type { Readiness } from '../health/readiness.ts';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.ts';
+import type { AppAuthorizer } from '../authorization/app-authorizer.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 /** Milliseconds between two attempts (notes/epochs.md section 6.1). */
 const PAUSE_MS = 10_000;

@@ -1,10 +1,10 @@
-import { claim, isSystemReady } from '../../attestation/event-log/boundary.js';
-import { measuredAppEpoch } from '../../attestation/evidence/app-epoch.js';
-import { measuresEvents } from '../../attestation/evidence/measured-events.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
-import { keyProviderInfoOf } from '../../attestation/sev-snp/mr-config.js';
-import type { Keyring } from '../keys/keyring.js';
+import { claim, isSystemReady } from '../../attestation/event-log/boundary.ts';
+import { measuredAppEpoch } from '../../attestation/evidence/app-epoch.ts';
+import { measuresEvents } from '../../attestation/evidence/measured-events.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { kmsRootIn } from '../../attestation/event-log/kms-root.ts';
+import { keyProviderInfoOf } from '../../attestation/sev-snp/mr-config.ts';
+import type { Keyring } from '../keys/keyring.ts';
 
 /** How far a machine had booted when it made its evidence. A value that is not measured may be used only to refuse it. */
 export interface BootState {

@@ -1,11 +1,11 @@
 // Compromised keys are never a machine's current keys (spec/key-release.md section 7.3). The host chooses the epochs
 // that a boot asks for, so this file lists the one case that is allowed, and denies every other.
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { Authorization, KeyEpochs } from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
-import { NO_LEAK } from './app-leak.js';
-import { bootStateOf } from './boot-state.js';
-import type { EpochRequest } from './grant-epochs.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { Authorization, KeyEpochs } from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import { NO_LEAK } from './app-leak.ts';
+import { bootStateOf } from './boot-state.ts';
+import type { EpochRequest } from './grant-epochs.ts';
 
 /** Which keys of one application are compromised. */
 export interface Compromise {

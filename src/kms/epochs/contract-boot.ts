@@ -1,12 +1,12 @@
 // A contract records no compromise of an application, and a repaired version must be listed for the compromised app epoch
 // to read its old data. So under a contract the owner chooses a boot's epoch, and the host does not (spec/key-release.md
 // section 7.3).
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { EpochSource } from '../authorization/app-authorizer.js';
-import { bootStateOf } from './boot-state.js';
-import type { Grant } from './compromised-keys.js';
-import type { EpochRequest } from './grant-epochs.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { EpochSource } from '../authorization/app-authorizer.ts';
+import { bootStateOf } from './boot-state.ts';
+import type { Grant } from './compromised-keys.ts';
+import type { EpochRequest } from './grant-epochs.ts';
 
 /**
  * Allows a version to boot only under the newest app epoch that lists it.

@@ -1,19 +1,19 @@
 // A KMS's *record* of an application is the highest app epoch and the leak that it has stored. A policy that names an
 // earlier app epoch than a record, or lacks its leak, is a rollback.
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
 import {
   type AppAuthorizer,
   appEpochsBy,
   type Authorization,
   type NamedEpochs,
-} from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { AppLeak, AppRecord } from '../keys/stored-epochs.js';
-import { type EarlierVersion, joinedLeaks, lastLeakedEpoch, versionName, type VersionSearch } from './app-leak.js';
-import { describeRefusal } from './rollback-advice.js';
-import { type AppRollback, bindingPart, rollbackOf } from './rollbacks.js';
-import type { AppEntry, ServedEpochs } from './served-epochs.js';
+} from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { AppLeak, AppRecord } from '../keys/stored-epochs.ts';
+import { type EarlierVersion, joinedLeaks, lastLeakedEpoch, versionName, type VersionSearch } from './app-leak.ts';
+import { describeRefusal } from './rollback-advice.ts';
+import { type AppRollback, bindingPart, rollbackOf } from './rollbacks.ts';
+import type { AppEntry, ServedEpochs } from './served-epochs.ts';
 
 /** Sealing keys add no entry to a record of this size. Anybody can ask for one, and each entry rewrites the file. */
 const MAX_ASKED_APPS = 10_000;

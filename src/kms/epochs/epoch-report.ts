@@ -1,7 +1,7 @@
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { HeldHashes, ServedEpochs } from './served-epochs.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { HeldHashes, ServedEpochs } from './served-epochs.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 export interface EpochRow {
   readonly epoch: number;

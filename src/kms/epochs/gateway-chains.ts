@@ -1,10 +1,10 @@
 // A guest trusts only the root that it booted under, and a gateway only the last certificate of its own chain. These
 // chains let the two accept each other while they are on different roots (spec/rotation.md section 3).
 // A *link* is a certificate in which an earlier root signs a later one.
-import { issueRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { Validity } from '../../lib/x509/validity.js';
-import type { Authorization } from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
+import { issueRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.ts';
+import type { Validity } from '../../lib/x509/validity.ts';
+import type { Authorization } from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
 
 export type GatewayRole = 'gateway' | 'guest';
 

@@ -1,18 +1,18 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
 import type {
   AppOperation,
   Authorization,
   KeyEpochs,
   KmsOperation,
   WantedEpochs,
-} from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
-import { gatewayRole } from './gateway-chains.js';
-import type { ServedEpochs } from './served-epochs.js';
+} from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import { gatewayRole } from './gateway-chains.ts';
+import type { ServedEpochs } from './served-epochs.ts';
 
 /** The part of a request that decides its epochs. */
 export interface EpochRequest {

@@ -1,17 +1,17 @@
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.js';
-import type { StoredKeySet } from '../keys/key-store.js';
-import { hashesOf, Keyring, rootEpochHash } from '../keys/keyring.js';
-import { loadRoot } from '../keys/load-root-keys.js';
-import { storedRoot } from '../keys/stored-roots.js';
-import type { RootEpoch } from '../keys/root-keys.js';
-import { hasLeakMark } from '../keys/leak-mark.js';
-import type { ServedEpochs } from './served-epochs.js';
-import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import { type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.ts';
+import type { StoredKeySet } from '../keys/key-store.ts';
+import { hashesOf, Keyring, rootEpochHash } from '../keys/keyring.ts';
+import { loadRoot } from '../keys/load-root-keys.ts';
+import { storedRoot } from '../keys/stored-roots.ts';
+import type { RootEpoch } from '../keys/root-keys.ts';
+import { hasLeakMark } from '../keys/leak-mark.ts';
+import type { ServedEpochs } from './served-epochs.ts';
+import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.ts';
 
 /**
  * A new CA certificate is served only if it lasts this many seconds longer. Once the stored one ends soon, every renewal

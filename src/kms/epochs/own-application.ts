@@ -1,10 +1,10 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { unverifiedAppInfo } from '../../attestation/evidence/measurements.js';
-import { decodeSentEvidence, evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { OWN_VIEW } from '../self/own-evidence.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { unverifiedAppInfo } from '../../attestation/evidence/measurements.ts';
+import { decodeSentEvidence, evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { OWN_VIEW } from '../self/own-evidence.ts';
 
 interface OwnApplication {
   readonly appId: string;

@@ -1,7 +1,7 @@
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { WantedEpochs } from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { WantedEpochs } from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
 
 /**
  * Applies a caller's pin of a root CA to the epochs that it asks for. A caller that pins an earlier root gets that

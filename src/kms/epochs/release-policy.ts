@@ -4,13 +4,13 @@ import {
   type CurrentRoot,
   forwardingTo,
   oldestRootOf,
-} from '../authorization/app-authorizer.js';
-import { isDenial } from '../authorization/denial.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { EpochGuard } from './epoch-guard.js';
-import type { GrantRules } from './grant-epochs.js';
-import { ownApplication } from './own-application.js';
-import type { ServedEpochs } from './served-epochs.js';
+} from '../authorization/app-authorizer.ts';
+import { isDenial } from '../authorization/denial.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { EpochGuard } from './epoch-guard.ts';
+import type { GrantRules } from './grant-epochs.ts';
+import { ownApplication } from './own-application.ts';
+import type { ServedEpochs } from './served-epochs.ts';
 
 /** Releases accept only this type, so they cannot be given a policy that skips the checks of epochs, or caches answers. */
 export interface ReleasePolicy extends AppAuthorizer {

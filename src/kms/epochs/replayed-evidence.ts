@@ -1,10 +1,10 @@
 // Anyone who has compromised keys can compute or read the attested TLS keys of every machine that had them, and the
 // evidence for those TLS keys never expires. These rules keep later keys from such a caller (spec/key-release.md
 // section 7.4).
-import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';
-import { type BootState, bootStateOf } from './boot-state.js';
-import type { Grant } from './compromised-keys.js';
-import type { EpochRequest } from './grant-epochs.js';
+import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.ts';
+import { type BootState, bootStateOf } from './boot-state.ts';
+import type { Grant } from './compromised-keys.ts';
+import type { EpochRequest } from './grant-epochs.ts';
 
 /**
  * Allows something from after a compromise only on evidence that an attacker cannot have kept from before it. It runs

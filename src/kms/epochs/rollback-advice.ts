@@ -1,8 +1,8 @@
 // The sentences about an application whose policy went back. rollbacks.ts decides when they apply.
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
-import { type AppRollback, stayRollbackOf } from './rollbacks.js';
-import type { ServedEpochs } from './served-epochs.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
+import { type AppRollback, stayRollbackOf } from './rollbacks.ts';
+import type { ServedEpochs } from './served-epochs.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** Tells the operator of the KMS that the policy has lowered an app epoch or lost a leak record. */
 export function describeRollback({ appId, served, named, missingLeak }: AppRollback): string {

@@ -1,9 +1,9 @@
 // Compares records of served epochs with a policy, and with each other. rollback-advice.ts words the results.
 // A *record* is the highest app epoch and the leak that a KMS has stored for one application.
-import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../authorization/app-authorizer.js';
-import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
-import type { AppRecord } from '../keys/stored-epochs.js';
-import type { ServedEpochs } from './served-epochs.js';
+import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../authorization/app-authorizer.ts';
+import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.ts';
+import type { AppRecord } from '../keys/stored-epochs.ts';
+import type { ServedEpochs } from './served-epochs.ts';
 
 /** An application whose policy names an earlier epoch than was served, or lacks a leak that was recorded. */
 export interface AppRollback {

@@ -1,5 +1,5 @@
 // The sentences about roots that contradict what this KMS has served. served-epochs.ts decides when they apply.
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 export function describeRootRollback(served: number, named: number, hasLeaked: boolean): string {
   const wentBack = `the policy went back from root epoch ${served} to ${named}`;

@@ -1,15 +1,15 @@
 // The *record* is what this KMS stores about the epochs that it has served, so that it notices when a policy goes back.
 // A root is named in it by its *chain hash*, which covers that root and all earlier ones.
 import { isDeepStrictEqual } from 'node:util';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { AppLeak, AppRecord, PeerLead, ServedRecord } from '../keys/stored-epochs.js';
-import type { Revision } from '../authorization/revision.js';
-import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
-import { describeDamagedRoot, describeRootConflict, describeRootRollback } from './root-advice.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { AppLeak, AppRecord, PeerLead, ServedRecord } from '../keys/stored-epochs.ts';
+import type { Revision } from '../authorization/revision.ts';
+import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.ts';
+import { describeDamagedRoot, describeRootConflict, describeRootRollback } from './root-advice.ts';
 
 export type AppEntry = readonly [appId: string, record: AppRecord];
 

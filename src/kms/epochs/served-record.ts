@@ -1,11 +1,11 @@
 // The record of served epochs as JSON: in its file, in a handover and in a backup (spec/rotation.md section 2).
 import { z } from 'zod';
-import { readJson } from '../../lib/encoding/json.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import { type Revision, revisionSchema } from '../authorization/revision.js';
-import { hashesUpTo, type HeldHashes } from './served-epochs.js';
-import type { AppLeak, PeerLead, ServedRecord } from '../keys/stored-epochs.js';
-import { joinedLeaks } from './app-leak.js';
+import { readJson } from '../../lib/encoding/json.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import { type Revision, revisionSchema } from '../authorization/revision.ts';
+import { hashesUpTo, type HeldHashes } from './served-epochs.ts';
+import type { AppLeak, PeerLead, ServedRecord } from '../keys/stored-epochs.ts';
+import { joinedLeaks } from './app-leak.ts';
 
 /** The room of a sent record is counted in app epochs. This many fit into the 1 MiB of a backup, beside the roots. */
 const MAX_SENT_APPS = 10_000;

@@ -1,22 +1,22 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { type P256Key, randomP256Key } from '../../lib/crypto/p256.js';
-import { p256KeyFromPem } from '../../lib/crypto/p256-pem.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { Log } from '../../lib/log/log.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { issueKmsRpc } from '../../lib/x509/profiles.js';
-import { issueRootLinks } from '../../lib/x509/root-links.js';
-import { defaultValidity } from '../../lib/x509/validity.js';
-import type { CertificateFile, KeyStore, StoredKeySet } from '../keys/key-store.js';
-import { Keyring } from '../keys/keyring.js';
-import { loadRoot, loadRootKeys } from '../keys/load-root-keys.js';
-import type { OwnEvidence } from '../self/own-evidence.js';
-import { type RefreshedCertificates, refreshCertificates } from '../keys/refresh-certificates.js';
-import type { RootEpoch, RootKeys } from '../keys/root-keys.js';
-import { attestationIn, listedRoots } from '../keys/rpc-certificate.js';
-import { allRoots, asNewest } from '../keys/stored-roots.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { type P256Key, randomP256Key } from '../../lib/crypto/p256.ts';
+import { p256KeyFromPem } from '../../lib/crypto/p256-pem.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { issueKmsRpc } from '../../lib/x509/profiles.ts';
+import { issueRootLinks } from '../../lib/x509/root-links.ts';
+import { defaultValidity } from '../../lib/x509/validity.ts';
+import type { CertificateFile, KeyStore, StoredKeySet } from '../keys/key-store.ts';
+import { Keyring } from '../keys/keyring.ts';
+import { loadRoot, loadRootKeys } from '../keys/load-root-keys.ts';
+import type { OwnEvidence } from '../self/own-evidence.ts';
+import { type RefreshedCertificates, refreshCertificates } from '../keys/refresh-certificates.ts';
+import type { RootEpoch, RootKeys } from '../keys/root-keys.ts';
+import { attestationIn, listedRoots } from '../keys/rpc-certificate.ts';
+import { allRoots, asNewest } from '../keys/stored-roots.ts';
 
 /** What a KMS serves with while one root is current. Immutable: a call never sees two roots. */
 export interface ServedRoots {

@@ -1,17 +1,17 @@
 // To *show* a root is to present a TLS certificate that it has signed. A client asks for a root with an ALPN protocol
 // that names its pin, or with a host name such as root-1.kms.example.com. A *link* certificate is an earlier root's
 // signature on a later root.
-import { type ClientHello, NO_HELLO, type TlsIdentity } from '../../http/caller/tls-session.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { issueKmsRpc } from '../../lib/x509/profiles.js';
-import { issueRootLinks, ROOT_PROTOCOL, rootProtocol } from '../../lib/x509/root-links.js';
-import { defaultValidity, madeAt } from '../../lib/x509/validity.js';
-import { attestationIn, listedRoots } from '../keys/rpc-certificate.js';
-import type { ServedEpochs } from './served-epochs.js';
-import type { RootServices, ServedRoots } from './served-roots.js';
+import { type ClientHello, NO_HELLO, type TlsIdentity } from '../../http/caller/tls-session.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { issueKmsRpc } from '../../lib/x509/profiles.ts';
+import { issueRootLinks, ROOT_PROTOCOL, rootProtocol } from '../../lib/x509/root-links.ts';
+import { defaultValidity, madeAt } from '../../lib/x509/validity.ts';
+import { attestationIn, listedRoots } from '../keys/rpc-certificate.ts';
+import type { ServedEpochs } from './served-epochs.ts';
+import type { RootServices, ServedRoots } from './served-roots.ts';
 
 const ROOT_NAME = /^root-(0|[1-9]\d{0,2})(\.[a-z0-9-]{1,63})+$/;
 /** The cache of certificates is bounded, because anybody can make up host names. */

@@ -1,5 +1,5 @@
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { MethodBinding } from '../../http/method.js';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import type { MethodBinding } from '../../http/method.ts';
 
 /**
  * Hides the activation of a root from callers. The returned function takes the methods of each new set of roots. A call

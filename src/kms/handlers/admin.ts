@@ -1,24 +1,24 @@
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { peerText } from '../../http/caller/caller.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { diagnosticsIn } from '../../lib/errors/diagnostic.js';
-import { healthRoute } from '../../http/rest/health-route.js';
-import { type ClearableImages, clearImageCache } from '../admission/clear-image-cache.js';
-import { acknowledge, type AdministeredAudit } from '../audit/acknowledge.js';
-import type { AuditForecast } from '../audit/growth.js';
-import { listLogs, readPage } from '../audit/log-pages.js';
-import type { MadeBackup } from '../backup/create-backup.js';
-import type { Handover } from '../release/handover.js';
-import type { ListedRefusal, RefusalList } from '../status/refusal-list.js';
-import type { ReadinessReport } from '../health/readiness.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
-import { asNote, type EpochFinding, withFindings } from '../epochs/epoch-report.js';
-import type { RootRotation } from '../rotation/root-rotation.js';
-import { type HandoverDependencies, handoverRows } from './handover.js';
-import { explainJoin, explainStore } from './onboard-errors.js';
-import { MAX_BACKUP_BYTES } from '../backup/backup-file.js';
-import type { FleetView } from '../status/fleet-view.js';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { peerText } from '../../http/caller/caller.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { diagnosticsIn } from '../../lib/errors/diagnostic.ts';
+import { healthRoute } from '../../http/rest/health-route.ts';
+import { type ClearableImages, clearImageCache } from '../admission/clear-image-cache.ts';
+import { acknowledge, type AdministeredAudit } from '../audit/acknowledge.ts';
+import type { AuditForecast } from '../audit/growth.ts';
+import { listLogs, readPage } from '../audit/log-pages.ts';
+import type { MadeBackup } from '../backup/create-backup.ts';
+import type { Handover } from '../release/handover.ts';
+import type { ListedRefusal, RefusalList } from '../status/refusal-list.ts';
+import type { ReadinessReport } from '../health/readiness.ts';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { asNote, type EpochFinding, withFindings } from '../epochs/epoch-report.ts';
+import type { RootRotation } from '../rotation/root-rotation.ts';
+import { type HandoverDependencies, handoverRows } from './handover.ts';
+import { explainJoin, explainStore } from './onboard-errors.ts';
+import { MAX_BACKUP_BYTES } from '../backup/backup-file.ts';
+import type { FleetView } from '../status/fleet-view.ts';
 
 /** What has changed in the files that can be read again. */
 export interface ReloadReport {

@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import type { BootstrapInfo } from '../keys/bootstrap-info.js';
+import type { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import type { BootstrapInfo } from '../keys/bootstrap-info.ts';
 
 /** The response to Bootstrap, which GetMeta repeats. `public_key` is the name operators register it by. */
 export function bootstrapResponse({

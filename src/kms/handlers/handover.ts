@@ -1,14 +1,14 @@
-import type { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { peerText } from '../../http/caller/caller.js';
-import { rateLimitKey } from '../../http/caller/peer-key.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
-import { writeSentRecord } from '../epochs/served-record.js';
-import { type KmsKeyDependencies, releaseKmsKeys } from '../release/release-kms-keys.js';
-import type { SessionBindings } from '../admission/session-binding.js';
-import { strangerOptions } from '../../http/evidence-options.js';
-import { anonymous, attested, type Rpcs } from '../../http/rpcs.js';
-import type { FleetView } from '../status/fleet-view.js';
+import type { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { peerText } from '../../http/caller/caller.ts';
+import { rateLimitKey } from '../../http/caller/peer-key.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { ServedEpochs } from '../epochs/served-epochs.ts';
+import { writeSentRecord } from '../epochs/served-record.ts';
+import { type KmsKeyDependencies, releaseKmsKeys } from '../release/release-kms-keys.ts';
+import type { SessionBindings } from '../admission/session-binding.ts';
+import { strangerOptions } from '../../http/evidence-options.ts';
+import { anonymous, attested, type Rpcs } from '../../http/rpcs.ts';
+import type { FleetView } from '../status/fleet-view.ts';
 
 /** Bytes of a request that carries evidence: half a MiB of it at most, in hex, and a quarter for the rest. */
 export const EVIDENCE_BODY = 1280 * 1024;

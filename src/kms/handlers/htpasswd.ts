@@ -1,8 +1,8 @@
 import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import type { PasswordCheck } from '../../http/caller/admin-credentials.js';
-import { readConfiguredText } from '../../lib/config/load-file.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import type { PasswordCheck } from '../../http/caller/admin-credentials.ts';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
 
 const MAX_FILE_BYTES = 256 * 1024;
 /** Passwords that wait for their check; anybody who reaches the port can send them. */

@@ -1,6 +1,6 @@
-import { processExposition } from '../../verifier/handlers/process-exposition.js';
-import type { Readiness, ReadinessReport } from '../health/readiness.js';
-import { gauge, type Metric, metricsText } from '../../lib/metrics/metric.js';
+import { processExposition } from '../../verifier/handlers/process-exposition.ts';
+import type { Readiness, ReadinessReport } from '../health/readiness.ts';
+import { gauge, type Metric, metricsText } from '../../lib/metrics/metric.ts';
 
 /** `/metrics` of a KMS: `own`, its readiness, and prom-client's metrics of the process. */
 export function kmsExposition(

@@ -1,9 +1,9 @@
-import { jsonResponse } from '../../http/rest/json-response.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { ReadinessReport } from '../health/readiness.js';
-import { publicReport } from './ready-url.js';
+import { jsonResponse } from '../../http/rest/json-response.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { ReadinessReport } from '../health/readiness.ts';
+import { publicReport } from './ready-url.ts';
 
 export interface KmsStatusOptions {
   readonly siteName: string;

@@ -5,41 +5,41 @@ import {
   type GetMetaResponseSchema,
   KMS,
   ReadOnly,
-} from '../../../gen/dstack/kms/v1/kms_pb.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { MAX_SENT_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
-import { peerText } from '../../http/caller/caller.js';
-import { rateLimitKey } from '../../http/caller/peer-key.js';
-import { healthRoute } from '../../http/rest/health-route.js';
-import type { CallContext } from '../../http/method.js';
-import type { EnvEncryptKeys } from '../release/env-encrypt-key.js';
-import { identityBundle, type SvidDependencies } from '../identity/admit-identity.js';
-import { issueJwtSvid } from '../identity/issue-jwt-svid.js';
-import { issueSvid } from '../identity/issue-svid.js';
-import type { LogCheckpoint } from '../audit/log-checkpoint.js';
-import type { Meta } from '../status/meta.js';
-import { type AppKeyRequest, type ReleaseDependencies, releaseAppKey } from '../release/release-app-key.js';
-import type { KmsKeyDependencies } from '../release/release-kms-keys.js';
-import { type NamedKeyDependencies, releaseNamedKey } from '../release/release-named-key.js';
-import type { SessionBindings } from '../admission/session-binding.js';
-import { type SignCertificateDependencies, signCertificate } from '../release/sign-certificate.js';
-import type { TempCa } from '../release/temp-ca.js';
-import { retriedAfterActivation } from './across-activation.js';
-import { EVIDENCE_BODY, type HandoverDependencies, handoverRows, VM_CONFIG_BODY } from './handover.js';
-import { epochsUnderPin } from '../epochs/pinned-epoch.js';
-import { bootstrapResponse } from './bootstrap-response.js';
-import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
-import { readyUrl } from './ready-url.js';
-import type { ReadinessReport } from '../health/readiness.js';
-import { anonymous, attested, type Rpcs, rpcs, type Served } from '../../http/rpcs.js';
-import type { ShownRoots } from '../epochs/shown-roots.js';
-import type { ClientHello } from '../../http/caller/tls-session.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { readProof } from '../../lib/x509/dstack-extensions.js';
-import { isSystemReady } from '../../attestation/event-log/boundary.js';
-import type { EpochExchange } from '../replicas/epoch-exchange.js';
-import type { KeyClient } from '../release/release-log.js';
+} from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { MAX_SENT_BOOT_RECORD } from '../../attestation/gpu/boot-record.ts';
+import { peerText } from '../../http/caller/caller.ts';
+import { rateLimitKey } from '../../http/caller/peer-key.ts';
+import { healthRoute } from '../../http/rest/health-route.ts';
+import type { CallContext } from '../../http/method.ts';
+import type { EnvEncryptKeys } from '../release/env-encrypt-key.ts';
+import { identityBundle, type SvidDependencies } from '../identity/admit-identity.ts';
+import { issueJwtSvid } from '../identity/issue-jwt-svid.ts';
+import { issueSvid } from '../identity/issue-svid.ts';
+import type { LogCheckpoint } from '../audit/log-checkpoint.ts';
+import type { Meta } from '../status/meta.ts';
+import { type AppKeyRequest, type ReleaseDependencies, releaseAppKey } from '../release/release-app-key.ts';
+import type { KmsKeyDependencies } from '../release/release-kms-keys.ts';
+import { type NamedKeyDependencies, releaseNamedKey } from '../release/release-named-key.ts';
+import type { SessionBindings } from '../admission/session-binding.ts';
+import { type SignCertificateDependencies, signCertificate } from '../release/sign-certificate.ts';
+import type { TempCa } from '../release/temp-ca.ts';
+import { retriedAfterActivation } from './across-activation.ts';
+import { EVIDENCE_BODY, type HandoverDependencies, handoverRows, VM_CONFIG_BODY } from './handover.ts';
+import { epochsUnderPin } from '../epochs/pinned-epoch.ts';
+import { bootstrapResponse } from './bootstrap-response.ts';
+import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.ts';
+import { readyUrl } from './ready-url.ts';
+import type { ReadinessReport } from '../health/readiness.ts';
+import { anonymous, attested, type Rpcs, rpcs, type Served } from '../../http/rpcs.ts';
+import type { ShownRoots } from '../epochs/shown-roots.ts';
+import type { ClientHello } from '../../http/caller/tls-session.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { readProof } from '../../lib/x509/dstack-extensions.ts';
+import { isSystemReady } from '../../attestation/event-log/boundary.ts';
+import type { EpochExchange } from '../replicas/epoch-exchange.ts';
+import type { KeyClient } from '../release/release-log.ts';
 
 export interface KmsDependencies extends HandoverDependencies {
   readonly release: ReleaseDependencies &

@@ -1,7 +1,7 @@
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { KMS, ReadOnly } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import type { PrpcMount } from '../../http/handler-options.js';
-import { upstreamStatus } from './statuses.js';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { KMS, ReadOnly } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import type { PrpcMount } from '../../http/handler-options.ts';
+import { upstreamStatus } from './statuses.ts';
 
 /** The methods that upstream's KMS has too. GetKey and our other methods have status 400 (spec/api.md section 2.1). */
 const statusByCause = {

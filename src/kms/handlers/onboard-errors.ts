@@ -1,9 +1,9 @@
-import { messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import { ServiceError, type ServiceCode } from '../../lib/errors/service-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { KmsClientError } from '../../lib/errors/kms-client-error.ts';
+import { ServiceError, type ServiceCode } from '../../lib/errors/service-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
 
 /** The caller of Onboard is the operator, who needs the system's error text. */
 export function explainStore(error: unknown): never {

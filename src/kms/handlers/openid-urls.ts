@@ -1,8 +1,8 @@
-import { jsonResponse } from '../../http/rest/json-response.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { identityBundle, type SvidDependencies } from '../identity/admit-identity.js';
-import { DISCOVERY_PATH, discoveryDocument, JWKS_PATH, jwksDocument } from '../identity/openid-documents.js';
-import { againAfterActivation } from './across-activation.js';
+import { jsonResponse } from '../../http/rest/json-response.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { identityBundle, type SvidDependencies } from '../identity/admit-identity.ts';
+import { DISCOVERY_PATH, discoveryDocument, JWKS_PATH, jwksDocument } from '../identity/openid-documents.ts';
+import { againAfterActivation } from './across-activation.ts';
 
 /**
  * The documents of the token issuer, or no URL without one.

@@ -1,6 +1,6 @@
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { jsonResponse } from '../../http/rest/json-response.js';
-import type { CheckResult, ReadinessReport } from '../health/readiness.js';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { jsonResponse } from '../../http/rest/json-response.ts';
+import type { CheckResult, ReadinessReport } from '../health/readiness.ts';
 
 /**
  * `GET /ready`: whether load balancers should send callers here, 200 or 503, and what is not well (notes/kms.md section

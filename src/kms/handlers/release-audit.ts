@@ -1,9 +1,9 @@
-import { claim } from '../../attestation/event-log/boundary.js';
-import type { Caller } from '../../http/caller/caller.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { Audit } from '../../http/audit-record.js';
-import type { KmsMetrics } from '../status/metrics.js';
-import { reasonOf } from '../../lib/log/log.js';
+import { claim } from '../../attestation/event-log/boundary.ts';
+import type { Caller } from '../../http/caller/caller.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { Audit } from '../../http/audit-record.ts';
+import type { KmsMetrics } from '../status/metrics.ts';
+import { reasonOf } from '../../lib/log/log.ts';
 
 /** @param releasing procedures that count as attestation requests */
 export function auditAndCount(audit: Audit, releasing: ReadonlySet<string>, metrics: KmsMetrics): Audit {

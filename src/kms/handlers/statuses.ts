@@ -1,10 +1,10 @@
 // Upstream's guests choose their pause by the status: up to 3 minutes after 403, and up to an hour after 422. So those
 // two are sent only for listed causes (spec/api.md section 2.3).
-import type { WireError } from '../../http/error-map.js';
-import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.js';
-import { isDenial } from '../authorization/denial.js';
+import type { WireError } from '../../http/error-map.ts';
+import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.ts';
+import { isDenial } from '../authorization/denial.ts';
 
 /** What a policy denies, besides a machine that it does not list. */
 const DENIED_BY_POLICY: ReadonlySet<AppraisalCode> = new Set([

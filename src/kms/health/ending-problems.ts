@@ -1,5 +1,5 @@
-import { type Ending, type EndingKind, type EndingState, mostUrgent, stateOf } from '../../lib/x509/ending.js';
-import type { Problem } from './readiness.js';
+import { type Ending, type EndingKind, type EndingState, mostUrgent, stateOf } from '../../lib/x509/ending.ts';
+import type { Problem } from './readiness.ts';
 
 const RENEW_FILE = 'renew collateral_file, or see in the log why the collateral service gives nothing newer';
 const RENEW_PUBLISHED = 'renew collateral_file, or let this KMS reach that address';

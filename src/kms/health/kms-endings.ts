@@ -1,10 +1,10 @@
-import type { CollateralGetter } from '../../attestation/collateral.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import type { Ending, EndingKind } from '../../lib/x509/ending.js';
-import type { KmsConfig } from '../config/kms-config.js';
-import { MachineCertificates } from './machine-certificates.js';
-import { lastPins, policyServers } from './policy-servers.js';
-import { ServerWatch } from './server-watch.js';
+import type { CollateralGetter } from '../../attestation/collateral.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import type { Ending, EndingKind } from '../../lib/x509/ending.ts';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { MachineCertificates } from './machine-certificates.ts';
+import { lastPins, policyServers } from './policy-servers.ts';
+import { ServerWatch } from './server-watch.ts';
 
 const TICK_MS = 5_000;
 

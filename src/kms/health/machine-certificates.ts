@@ -1,18 +1,18 @@
-import type { CollateralGetter } from '../../attestation/collateral.js';
-import { lacksPckChain, pckChainRequestOf } from '../../attestation/dcap/missing-chain.js';
-import { pemOf } from '../../attestation/dcap/pck-chain.js';
-import { readChain } from '../../attestation/dcap/signed-document.js';
-import type { PlatformEvidence } from '../../attestation/evidence/attestation.js';
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { carriedCertificates } from '../../attestation/sev-snp/certificates.js';
-import { parseSnpReport } from '../../attestation/sev-snp/report.js';
-import { endorsementOf } from '../../attestation/sev-snp/verify.js';
-import { parseQuote } from '../../attestation/tdx/quote.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { type Ending, stateOf } from '../../lib/x509/ending.js';
+import type { CollateralGetter } from '../../attestation/collateral.ts';
+import { lacksPckChain, pckChainRequestOf } from '../../attestation/dcap/missing-chain.ts';
+import { pemOf } from '../../attestation/dcap/pck-chain.ts';
+import { readChain } from '../../attestation/dcap/signed-document.ts';
+import type { PlatformEvidence } from '../../attestation/evidence/attestation.ts';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { carriedCertificates } from '../../attestation/sev-snp/certificates.ts';
+import { parseSnpReport } from '../../attestation/sev-snp/report.ts';
+import { endorsementOf } from '../../attestation/sev-snp/verify.ts';
+import { parseQuote } from '../../attestation/tdx/quote.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { type Ending, stateOf } from '../../lib/x509/ending.ts';
 
 const HOSTS = { capacity: 4096, maxKeyLength: 200 };
 /** Seconds after which a host's certificates are read again, and after which a host that has not come back is forgotten. */

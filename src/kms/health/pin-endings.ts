@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
-import { perObject } from '../../lib/async/per-object.js';
-import { type Ending, stateOf } from '../../lib/x509/ending.js';
-import type { Problem } from './readiness.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { type Ending, stateOf } from '../../lib/x509/ending.ts';
+import type { Problem } from './readiness.ts';
 
 const lastEndOf = perObject((pems: readonly string[]) => ({
   at: Math.max(...pems.map((pem) => new X509Certificate(pem).validToDate.getTime())),

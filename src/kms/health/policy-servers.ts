@@ -1,13 +1,13 @@
 // The certificates on the way from a KMS to whoever decides: a policy service, or the providers of a chain.
 import { createSecureContext } from 'node:tls';
-import { openTls } from '../../http/client/open-connection.js';
-import { defaultRoute } from '../../http/client/route.js';
-import { destinationOf } from '../../http/client/transport.js';
-import type { Ending } from '../../lib/x509/ending.js';
-import type { KmsConfig } from '../config/kms-config.js';
-import { lastPinEnding } from './pin-endings.js';
-import type { WatchedServer } from './server-watch.js';
-import { certificatesIn, defaultCas, serverEndings, takeChain } from './tls-chain.js';
+import { openTls } from '../../http/client/open-connection.ts';
+import { defaultRoute } from '../../http/client/route.ts';
+import { destinationOf } from '../../http/client/transport.ts';
+import type { Ending } from '../../lib/x509/ending.ts';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { lastPinEnding } from './pin-endings.ts';
+import type { WatchedServer } from './server-watch.ts';
+import { certificatesIn, defaultCas, serverEndings, takeChain } from './tls-chain.ts';
 
 interface PolicyServer {
   readonly role: 'policy' | 'provider';

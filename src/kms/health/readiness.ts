@@ -1,5 +1,5 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { messageChain } from '../../lib/errors/base.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { messageChain } from '../../lib/errors/base.ts';
 
 /** Every check of a KMS. A new one does not compile until `cli/kms/check/command.ts` accounts for it. */
 export type CheckName =

@@ -1,5 +1,5 @@
-import { messageChain } from '../../lib/errors/base.js';
-import { type Ending, type EndingKind, unknownEnding } from '../../lib/x509/ending.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { type Ending, type EndingKind, unknownEnding } from '../../lib/x509/ending.ts';
 
 /** Seconds between two looks, and between two while an end is unknown. */
 const LOOK = { seconds: 60, unknownSeconds: 5 };

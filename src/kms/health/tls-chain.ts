@@ -1,7 +1,7 @@
 // The ends in a chain of TLS certificates. OpenSSL reads them, since they may be of any kind that it accepts.
 import { X509Certificate } from 'node:crypto';
 import { type DetailedPeerCertificate, getCACertificates, type TLSSocket } from 'node:tls';
-import { type Ending, type EndingKind, unknownEnding } from '../../lib/x509/ending.js';
+import { type Ending, type EndingKind, unknownEnding } from '../../lib/x509/ending.ts';
 
 const MAX_CHAIN = 16;
 const BLOCK = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;

@@ -1,14 +1,14 @@
 // The steps that both kinds of SVID share.
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import { admit, type Admission } from '../admission/admit.js';
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import { admit, type Admission } from '../admission/admit.ts';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
 import {
   assertOfMachine,
   type SignCertificateDependencies,
   type SignCertificateRequest,
-} from '../release/sign-certificate.js';
-import type { IdentityBundle, TrustDomain } from './trust-domain.js';
+} from '../release/sign-certificate.ts';
+import type { IdentityBundle, TrustDomain } from './trust-domain.ts';
 
 export interface IdentityRequest extends Omit<
   SignCertificateRequest,

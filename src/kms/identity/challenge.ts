@@ -1,6 +1,6 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { uint64 } from '../../lib/encoding/bytes.js';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { uint64 } from '../../lib/encoding/bytes.ts';
 
 const TIME_BYTES = 8;
 const CHALLENGE_BYTES = TIME_BYTES + 32;

@@ -1,13 +1,13 @@
-import { checkAudiences, NO_ISSUER, TOKEN_ALGORITHM, tokenJwk, tokenReportData } from '../../lib/crypto/jwt-svid.js';
-import type { P256Key } from '../../lib/crypto/p256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Admission } from '../admission/admit.js';
-import { foundTcbStatus, type IssuedToken } from '../release/release-log.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { admitForIdentity, type IdentityRequest, spiffeIdOf, type SvidDependencies } from './admit-identity.js';
-import { checkChallenge } from './challenge.js';
-import type { CLAIMS } from './openid-documents.js';
+import { checkAudiences, NO_ISSUER, TOKEN_ALGORITHM, tokenJwk, tokenReportData } from '../../lib/crypto/jwt-svid.ts';
+import type { P256Key } from '../../lib/crypto/p256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { Admission } from '../admission/admit.ts';
+import { foundTcbStatus, type IssuedToken } from '../release/release-log.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { admitForIdentity, type IdentityRequest, spiffeIdOf, type SvidDependencies } from './admit-identity.ts';
+import { checkChallenge } from './challenge.ts';
+import type { CLAIMS } from './openid-documents.ts';
 
 export interface JwtSvidRequest extends IdentityRequest {
   readonly audiences: readonly string[];

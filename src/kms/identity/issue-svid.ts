@@ -1,15 +1,15 @@
-import { KeyMaterialError } from '../../lib/crypto/key-error.js';
-import { verifyP256 } from '../../lib/crypto/p256.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { svidReportData } from '../../lib/crypto/svid-report-data.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { svidCertificate, type SvidToIssue } from '../../lib/x509/svid.js';
-import type { Admission } from '../admission/admit.js';
-import type { IssuedCertificate } from '../release/release-log.js';
-import { admitForIdentity, type IdentityRequest, spiffeIdOf, type SvidDependencies } from './admit-identity.js';
-import { checkChallenge } from './challenge.js';
-import type { IdentityBundle } from './trust-domain.js';
+import { KeyMaterialError } from '../../lib/crypto/key-error.ts';
+import { verifyP256 } from '../../lib/crypto/p256.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { svidReportData } from '../../lib/crypto/svid-report-data.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { svidCertificate, type SvidToIssue } from '../../lib/x509/svid.ts';
+import type { Admission } from '../admission/admit.ts';
+import type { IssuedCertificate } from '../release/release-log.ts';
+import { admitForIdentity, type IdentityRequest, spiffeIdOf, type SvidDependencies } from './admit-identity.ts';
+import { checkChallenge } from './challenge.ts';
+import type { IdentityBundle } from './trust-domain.ts';
 
 /** Seconds for peers whose clocks are behind. */
 const BACKDATED = 60;

@@ -1,5 +1,5 @@
 // The two documents from which a relying party learns the keys of tokens (spec/identity.md section 5).
-import { TOKEN_ALGORITHM, tokenJwk } from '../../lib/crypto/jwt-svid.js';
+import { TOKEN_ALGORITHM, tokenJwk } from '../../lib/crypto/jwt-svid.ts';
 
 /** Paths below the issuer's URL. */
 export const DISCOVERY_PATH = '/.well-known/openid-configuration';

@@ -1,15 +1,15 @@
-import { perObject } from '../../lib/async/per-object.js';
-import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
-import { TOKEN_KEY_PREFIX } from '../../lib/crypto/jwt-svid.js';
-import { P256Key } from '../../lib/crypto/p256.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { type IdentityCa, identityCa } from '../../lib/x509/svid.js';
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { RootEpoch } from '../keys/root-keys.js';
-import { createChallenge } from './challenge.js';
+import { perObject } from '../../lib/async/per-object.ts';
+import { hkdfSha256 } from '../../lib/crypto/hkdf.ts';
+import { TOKEN_KEY_PREFIX } from '../../lib/crypto/jwt-svid.ts';
+import { P256Key } from '../../lib/crypto/p256.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { type IdentityCa, identityCa } from '../../lib/x509/svid.ts';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { RootEpoch } from '../keys/root-keys.ts';
+import { createChallenge } from './challenge.ts';
 
 /** Not the salt of applications' keys, so no application id can lead to these. */
 const SALT = Buffer.from('dstack-identity-v1');

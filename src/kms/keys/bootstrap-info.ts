@@ -1,8 +1,8 @@
-import { aggregatedMeasurement } from '../../attestation/wire/aggregated-measurement.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
+import { aggregatedMeasurement } from '../../attestation/wire/aggregated-measurement.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex, parseHex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
 
 /** The answer of Bootstrap, with the values to register with the policy. */
 export interface BootstrapInfo {

@@ -1,17 +1,17 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { HKDF_SALT, hkdfSha256 } from '../../lib/crypto/hkdf.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { HKDF_SALT, hkdfSha256 } from '../../lib/crypto/hkdf.ts';
 import {
   makeProof,
   type ProofClaims,
   type ProofEpochs,
   type ProofKey,
   proofKeyOf,
-} from '../../lib/crypto/key-proof.js';
-import { dhSecret, type P256Key, p256ChildKey } from '../../lib/crypto/p256.js';
-import { uint32, uint64 } from '../../lib/encoding/bytes.js';
-import { K256Key, SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.js';
-import { x25519PublicKey } from '../../lib/crypto/x25519.js';
-import type { RootEpoch } from './root-keys.js';
+} from '../../lib/crypto/key-proof.ts';
+import { dhSecret, type P256Key, p256ChildKey } from '../../lib/crypto/p256.ts';
+import { uint32, uint64 } from '../../lib/encoding/bytes.ts';
+import { K256Key, SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.ts';
+import { x25519PublicKey } from '../../lib/crypto/x25519.ts';
+import type { RootEpoch } from './root-keys.ts';
 
 const APP_KEY = Buffer.from('app-key');
 const APP_CA = Buffer.from('app-ca');

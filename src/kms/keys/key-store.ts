@@ -1,4 +1,4 @@
-import type { ServedRecord } from './stored-epochs.js';
+import type { ServedRecord } from './stored-epochs.ts';
 
 /** The root keys of one epoch. */
 export interface StoredRoot {

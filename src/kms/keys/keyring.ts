@@ -1,12 +1,12 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from '../authorization/app-authorizer.js';
-import { AppKeyDeriver } from './derive-app-keys.js';
-import type { RootEpoch } from './root-keys.js';
-import { hasLeakMark } from './leak-mark.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from '../authorization/app-authorizer.ts';
+import { AppKeyDeriver } from './derive-app-keys.ts';
+import type { RootEpoch } from './root-keys.ts';
+import { hasLeakMark } from './leak-mark.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
 
 /** Root keys of which only the public halves matter. */
 export interface PublicRoots {

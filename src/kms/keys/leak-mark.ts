@@ -1,7 +1,7 @@
 // The leak record of a root. A root that is made after a leak says so in its secp256k1 private key (spec/key-release.md
 // section 7). In a file or in the policy, the record could come too late, or be lost to a rollback or a restore.
 import { timingSafeEqual } from 'node:crypto';
-import { sha256 } from '../../lib/crypto/sha256.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
 
 const LABEL = Buffer.from('dstack-root-after-leak-v1');
 /** 192 random bits remain, which is more than the 128-bit strength of the curve. */

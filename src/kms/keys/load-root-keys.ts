@@ -1,14 +1,14 @@
-import { KeyMaterialError } from '../../lib/crypto/key-error.js';
-import { p256KeyFromPem } from '../../lib/crypto/p256-pem.js';
-import { K256Key } from '../../lib/crypto/sign-message.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
-import { parseBootstrapInfo } from './bootstrap-info.js';
-import type { StoredKeySet, StoredRoot } from './key-store.js';
-import type { RootEpoch, RootKeys } from './root-keys.js';
-import type { PublicRoots } from './keyring.js';
+import { KeyMaterialError } from '../../lib/crypto/key-error.ts';
+import { p256KeyFromPem } from '../../lib/crypto/p256-pem.ts';
+import { K256Key } from '../../lib/crypto/sign-message.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.ts';
+import { parseBootstrapInfo } from './bootstrap-info.ts';
+import type { StoredKeySet, StoredRoot } from './key-store.ts';
+import type { RootEpoch, RootKeys } from './root-keys.ts';
+import type { PublicRoots } from './keyring.ts';
 
 /**
  * Loads the keys of a stored set and checks each against its certificate. The root is the newest.

@@ -1,10 +1,10 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { withoutRoot } from './stored-roots.js';
-import type { KeyStore, StoredKeySet } from './key-store.js';
-import type { PublicRoots } from './keyring.js';
-import { loadEarlierRoots, loadRootKeys } from './load-root-keys.js';
-import { isPinned } from './root-pins.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { withoutRoot } from './stored-roots.ts';
+import type { KeyStore, StoredKeySet } from './key-store.ts';
+import type { PublicRoots } from './keyring.ts';
+import { loadEarlierRoots, loadRootKeys } from './load-root-keys.ts';
+import { isPinned } from './root-pins.ts';
 
 /**
  * Restricts `store` to certain roots: keys of any other root can be neither loaded nor stored.

@@ -1,13 +1,13 @@
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { type CertificateAuthority, loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { issueRootCa, issueTempCa } from '../../lib/x509/profiles.js';
-import { defaultValidity } from '../../lib/x509/validity.js';
-import type { CertificateFile, KeyStore } from './key-store.js';
-import type { PublicRoots } from './keyring.js';
-import type { RootKeys } from './root-keys.js';
-import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from './rpc-certificate.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { type CertificateAuthority, loadCertificateAuthority } from '../../lib/x509/certificate-authority.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { issueRootCa, issueTempCa } from '../../lib/x509/profiles.ts';
+import { defaultValidity } from '../../lib/x509/validity.ts';
+import type { CertificateFile, KeyStore } from './key-store.ts';
+import type { PublicRoots } from './keyring.ts';
+import type { RootKeys } from './root-keys.ts';
+import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from './rpc-certificate.ts';
 
 /** A CA certificate is renewed when it has no more than a year left. */
 const RENEW_BEFORE_SECONDS = 365 * 86_400;

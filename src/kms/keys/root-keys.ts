@@ -1,6 +1,6 @@
-import type { P256Key } from '../../lib/crypto/p256.js';
-import type { K256Key } from '../../lib/crypto/sign-message.js';
-import type { CertificateAuthority } from '../../lib/x509/certificate-authority.js';
+import type { P256Key } from '../../lib/crypto/p256.ts';
+import type { K256Key } from '../../lib/crypto/sign-message.ts';
+import type { CertificateAuthority } from '../../lib/x509/certificate-authority.ts';
 
 /** The root keys of one epoch (spec/key-release.md section 2). */
 export interface RootEpoch {

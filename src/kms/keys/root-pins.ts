@@ -1,6 +1,6 @@
 // A pin in `core.expected_root` is a root's secp256k1 public key, or its chain hash, which covers its CA key too.
-import { hex } from '../../lib/encoding/hex.js';
-import { hashesOf, type PublicRoots } from './keyring.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { hashesOf, type PublicRoots } from './keyring.ts';
 
 /** True when one of `pins` names one of `roots`, which are those from epoch 0 on. */
 export function isPinned(roots: readonly PublicRoots[], pins: readonly string[]): boolean {

@@ -1,17 +1,17 @@
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { stripForCertificate } from '../../attestation/wire/strip.js';
-import type { P256Key } from '../../lib/crypto/p256.js';
-import { certificateReportData } from '../../lib/crypto/report-data.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { readEvidence } from '../../lib/x509/dstack-extensions.js';
-import type { CertificateIssuer } from '../../lib/x509/issue.js';
-import { certificatePem, parsePemChain } from '../../lib/x509/pem.js';
-import { issueKmsRpc, type KmsRpcCertificate } from '../../lib/x509/profiles.js';
-import { caName, type ListedRoot } from '../../lib/x509/root-list.js';
-import { defaultValidity } from '../../lib/x509/validity.js';
-import type { PublicRoots } from './keyring.js';
-import type { OwnEvidence } from '../self/own-evidence.js';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { stripForCertificate } from '../../attestation/wire/strip.ts';
+import type { P256Key } from '../../lib/crypto/p256.ts';
+import { certificateReportData } from '../../lib/crypto/report-data.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { readEvidence } from '../../lib/x509/dstack-extensions.ts';
+import type { CertificateIssuer } from '../../lib/x509/issue.ts';
+import { certificatePem, parsePemChain } from '../../lib/x509/pem.ts';
+import { issueKmsRpc, type KmsRpcCertificate } from '../../lib/x509/profiles.ts';
+import { caName, type ListedRoot } from '../../lib/x509/root-list.ts';
+import { defaultValidity } from '../../lib/x509/validity.ts';
+import type { PublicRoots } from './keyring.ts';
+import type { OwnEvidence } from '../self/own-evidence.ts';
 
 export interface RpcCertificateRequest extends Pick<KmsRpcCertificate, 'domain' | 'altNames' | 'roots'> {
   readonly key: P256Key;

@@ -1,5 +1,5 @@
 // A KMS stores this record beside its keys. epochs/served-epochs.ts decides by it.
-import type { Revision } from '../authorization/revision.js';
+import type { Revision } from '../authorization/revision.ts';
 
 /** What a KMS has served (spec/rotation.md section 2). */
 export interface ServedRecord {

@@ -1,11 +1,11 @@
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { K256Key } from '../../lib/crypto/sign-message.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { bootstrapInfoJson, parseBootstrapInfo } from './bootstrap-info.js';
-import type { StoredKeySet, StoredRoot } from './key-store.js';
-import { loadRoot } from './load-root-keys.js';
-import type { RootEpoch } from './root-keys.js';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { K256Key } from '../../lib/crypto/sign-message.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { bootstrapInfoJson, parseBootstrapInfo } from './bootstrap-info.ts';
+import type { StoredKeySet, StoredRoot } from './key-store.ts';
+import { loadRoot } from './load-root-keys.ts';
+import type { RootEpoch } from './root-keys.ts';
 
 /** The largest number that the file `root-epoch` may hold. */
 const LAST_EPOCH = 999;

@@ -1,6 +1,6 @@
-import { Shares } from '../../http/caller/shares.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
+import { Shares } from '../../http/caller/shares.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { PUBLIC_ANSWER_MS } from '../self/self-authorization.ts';
 
 /** Requests in a second. Callers without evidence get three quarters of them. */
 const REQUESTS = 64;

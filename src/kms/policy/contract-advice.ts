@@ -1,7 +1,7 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { saysDeviceNotListed } from '../../client/upstream-sentences.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../authorization/app-authorizer.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { saysDeviceNotListed } from '../../client/upstream-sentences.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../authorization/app-authorizer.ts';
 
 const KMS_CONTRACT = 'contract DstackKms';
 

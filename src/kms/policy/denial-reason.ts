@@ -1,6 +1,6 @@
-import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import type { PolicyError } from '../../lib/errors/policy-error.js';
-import type { PolicyChange } from '../authorization/app-authorizer.js';
+import type { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import type { PolicyError } from '../../lib/errors/policy-error.ts';
+import type { PolicyChange } from '../authorization/app-authorizer.ts';
 
 /** A reason why a policy file does not allow a machine. */
 export interface DenialReason {

@@ -1,9 +1,9 @@
 // A cloud moves a machine to another host by itself. The policy's reason then does not say which device that is.
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { saysDeviceNotListed } from '../../client/upstream-sentences.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { saysDeviceNotListed } from '../../client/upstream-sentences.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.ts';
 
 export class DeviceNotListed extends PolicyError {}
 

@@ -1,7 +1,7 @@
-import type { HttpClient, HttpRequest } from '../../http/client/client.js';
-import { NoResponse, TimedOut } from '../../http/client/failures.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
+import type { HttpClient, HttpRequest } from '../../http/client/client.ts';
+import { NoResponse, TimedOut } from '../../http/client/failures.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
 
 export interface MatchedResponse {
   readonly status: number;

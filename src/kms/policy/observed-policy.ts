@@ -1,9 +1,9 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.js';
-import { Trace, withTrace } from '../../lib/log/trace.js';
-import { DurationHistogram } from '../../lib/metrics/duration-histogram.js';
-import type { Metric } from '../../lib/metrics/metric.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.ts';
+import { Trace, withTrace } from '../../lib/log/trace.ts';
+import { DurationHistogram } from '../../lib/metrics/duration-histogram.ts';
+import type { Metric } from '../../lib/metrics/metric.ts';
 
 interface Policy {
   readonly authorizer: AppAuthorizer;

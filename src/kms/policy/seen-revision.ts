@@ -1,8 +1,8 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.js';
-import type { Log } from '../../lib/log/log.js';
-import type { Problem } from '../health/readiness.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { Problem } from '../health/readiness.ts';
 import {
   goesBack,
   lackOf,
@@ -11,7 +11,7 @@ import {
   type Revision,
   SEEN_HEADER,
   writeRevision,
-} from '../authorization/revision.js';
+} from '../authorization/revision.ts';
 
 /** Milliseconds for which a decision waits until a new revision is on the disk. */
 const WRITE_PATIENCE_MS = 1_000;

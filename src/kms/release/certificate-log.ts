@@ -1,6 +1,6 @@
-import type { IssuedCertificate, ReleaseLog } from './release-log.js';
-import type { Log } from '../../lib/log/log.js';
-import { printable } from '../../lib/encoding/printable.js';
+import type { IssuedCertificate, ReleaseLog } from './release-log.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { printable } from '../../lib/encoding/printable.ts';
 
 /** A certificate with more names gets several log lines, so that no line is too long and no name is left out. */
 const NAMES_PER_LINE = 32;

@@ -1,8 +1,8 @@
 import { domainToASCII } from 'node:url';
-import { hex } from '../../lib/encoding/hex.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { ipAddressBytes } from '../../lib/x509/ip-address.js';
-import type { CsrConfig } from '../../lib/x509/csr.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { ipAddressBytes } from '../../lib/x509/ip-address.ts';
+import type { CsrConfig } from '../../lib/x509/csr.ts';
 
 const MAX_NAME = 253;
 /** RFC 1123 section 2.1, and underscores: container names have them, and TLS libraries accept them. */

@@ -1,17 +1,17 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../../lib/crypto/sign-message.js';
-import { uint32, uint64 } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { AppAuthorizer, KeyEpochs } from '../authorization/app-authorizer.js';
-import { explainOutage } from '../authorization/denial.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { SelfAuthorization } from '../self/self-authorization.js';
-import { applicationRoot } from '../epochs/grant-epochs.js';
-import { writeLeakNotice } from '../epochs/app-leak.js';
-import type { AppRecord } from '../keys/stored-epochs.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../../lib/crypto/sign-message.ts';
+import { uint32, uint64 } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { AppAuthorizer, KeyEpochs } from '../authorization/app-authorizer.ts';
+import { explainOutage } from '../authorization/denial.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { SelfAuthorization } from '../self/self-authorization.ts';
+import { applicationRoot } from '../epochs/grant-epochs.ts';
+import { writeLeakNotice } from '../epochs/app-leak.ts';
+import type { AppRecord } from '../keys/stored-epochs.ts';
 
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
 export interface EnvEncryptKey {

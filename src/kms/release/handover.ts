@@ -1,7 +1,7 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { HandoverMode } from '../config/unsafe-settings.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { HandoverMode } from '../config/unsafe-settings.ts';
 
 /** A window that is forgotten closes by itself. */
 const MAX_SECONDS = 3600;

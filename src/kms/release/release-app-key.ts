@@ -1,13 +1,13 @@
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { admit, type ReleaseRules } from '../admission/admit.js';
-import type { KeyEpochs, WantedEpochs } from '../authorization/app-authorizer.js';
-import { compromiseOf, isCompromised } from '../epochs/compromised-keys.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { KeyClient, ReleaseLog } from './release-log.js';
-import type { SelfAuthorization } from '../self/self-authorization.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { admit, type ReleaseRules } from '../admission/admit.ts';
+import type { KeyEpochs, WantedEpochs } from '../authorization/app-authorizer.ts';
+import { compromiseOf, isCompromised } from '../epochs/compromised-keys.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { KeyClient, ReleaseLog } from './release-log.ts';
+import type { SelfAuthorization } from '../self/self-authorization.ts';
 
 /** The keys an application's instance boots with (spec/key-release.md section 3.1). */
 export interface ReleasedAppKeys extends KeyEpochs {

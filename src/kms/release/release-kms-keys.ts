@@ -1,11 +1,11 @@
-import type { P256Key } from '../../lib/crypto/p256.js';
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { sessionNotBound } from '../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { type Admission, admit } from '../admission/admit.js';
-import type { Handover } from './handover.js';
-import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
+import type { P256Key } from '../../lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { sessionNotBound } from '../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { type Admission, admit } from '../admission/admit.ts';
+import type { Handover } from './handover.ts';
+import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.ts';
 
 /** The keys a replica needs to become this KMS. */
 export interface ReleasedKmsKeys {

@@ -1,6 +1,6 @@
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import type { Validity } from '../../lib/x509/validity.js';
-import type { Admission } from '../admission/admit.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import type { Validity } from '../../lib/x509/validity.ts';
+import type { Admission } from '../admission/admit.ts';
 
 /** The methods that give out keys, certificates or tokens, each with the operation that upstream dstack counts it under. */
 export const RELEASING_METHODS = {

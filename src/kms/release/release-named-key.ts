@@ -1,9 +1,9 @@
-import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import { withContext } from '../../lib/errors/with-context.js';
-import { admit } from '../admission/admit.js';
-import type { KeyEpochs, KeyNames } from '../authorization/app-authorizer.js';
-import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
+import { hkdfSha256 } from '../../lib/crypto/hkdf.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import { withContext } from '../../lib/errors/with-context.ts';
+import { admit } from '../admission/admit.ts';
+import type { KeyEpochs, KeyNames } from '../authorization/app-authorizer.ts';
+import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.ts';
 
 const MAX_NAME_BYTES = 256;
 

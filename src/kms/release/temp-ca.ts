@@ -1,8 +1,8 @@
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import type { ServedRoots } from '../epochs/served-roots.js';
-import type { SelfAuthorization } from '../self/self-authorization.js';
-import type { ShownRoots } from '../epochs/shown-roots.js';
-import type { ClientHello } from '../../http/caller/tls-session.js';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import type { ServedRoots } from '../epochs/served-roots.ts';
+import type { SelfAuthorization } from '../self/self-authorization.ts';
+import type { ShownRoots } from '../epochs/shown-roots.ts';
+import type { ClientHello } from '../../http/caller/tls-session.ts';
 
 /** All PEM. The key is public by design (notes/kms.md section 10). */
 export interface TempCa {

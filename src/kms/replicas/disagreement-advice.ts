@@ -1,6 +1,6 @@
 // The sentences about peers in reports, readiness and the log. Nothing here decides anything.
-import type { Disagreement, OtherRootEpoch } from './disagreements.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+import type { Disagreement, OtherRootEpoch } from './disagreements.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** Why a peer's epochs were not compared. */
 export type UncomparedCause = 'no answer' | 'leads to this KMS' | 'leads to another peer';

@@ -1,13 +1,13 @@
 // The ways in which a peer's epochs can differ from those of this KMS. disagreement-advice.ts puts them into words.
 // A root's chain hash covers both of its keys and all earlier roots. A link certificate is an earlier root's signature
 // on a later root.
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { KeyEpochs } from '../authorization/app-authorizer.js';
-import type { AppRecord } from '../keys/stored-epochs.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { PeerState } from './peer-state.js';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.ts';
+import type { KeyEpochs } from '../authorization/app-authorizer.ts';
+import type { AppRecord } from '../keys/stored-epochs.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { PeerState } from './peer-state.ts';
 
 /** The two sides hold different roots for one epoch. */
 export interface OtherRoot {

@@ -1,13 +1,13 @@
 // Compares the epochs of this KMS with those of its peers, in rounds. A replica's *record* of an application is the
 // highest app epoch and the leak that it has stored. Peers show their records in the *exchange* (epoch-exchange.ts).
-import type { Log } from '../../lib/log/log.js';
-import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { CurrentRoot, EpochSource, KeyEpochs } from '../authorization/app-authorizer.js';
-import { bindingPart, differ, isAhead } from '../epochs/rollbacks.js';
-import type { AppRecord } from '../keys/stored-epochs.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { EpochFinding } from '../epochs/epoch-report.js';
+import type { Log } from '../../lib/log/log.ts';
+import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.ts';
+import type { CurrentRoot, EpochSource, KeyEpochs } from '../authorization/app-authorizer.ts';
+import { bindingPart, differ, isAhead } from '../epochs/rollbacks.ts';
+import type { AppRecord } from '../keys/stored-epochs.ts';
+import type { ServedEpochs } from '../epochs/served-epochs.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { EpochFinding } from '../epochs/epoch-report.ts';
 import {
   describeDisagreement,
   describeMissingRoot,
@@ -16,7 +16,7 @@ import {
   describeUnconfirmedLeak,
   describeUnlistedLeaks,
   type UncomparedCause,
-} from './disagreement-advice.js';
+} from './disagreement-advice.ts';
 import {
   appIdOf,
   compareApp,
@@ -26,10 +26,10 @@ import {
   type RootComparison,
   sharesRootKey,
   usesNextEpoch,
-} from './disagreements.js';
-import type { EpochExchange } from './epoch-exchange.js';
-import type { Peer } from './peer.js';
-import { readPeerState } from './peer-state.js';
+} from './disagreements.ts';
+import type { EpochExchange } from './epoch-exchange.ts';
+import type { Peer } from './peer.ts';
+import { readPeerState } from './peer-state.ts';
 
 /** One peer is asked about this many applications in one round. */
 const APPS_PER_ROUND = 8;

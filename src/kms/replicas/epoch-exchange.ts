@@ -1,17 +1,17 @@
 // Replicas tell each other their *records*: the highest app epoch and the leak that each has stored for an application.
 // A *journal* lists the changes of one process's records. A *lead* is a peer's record that is ahead of this KMS's own.
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { Log } from '../../lib/log/log.js';
-import type { NamedEpochs } from '../authorization/app-authorizer.js';
-import type { AppLeak, AppRecord } from '../keys/stored-epochs.js';
-import type { VersionSearch } from '../epochs/app-leak.js';
-import type { PeerRecords } from '../epochs/epoch-guard.js';
-import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
-import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
-import type { RootEpoch } from '../keys/root-keys.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { NamedEpochs } from '../authorization/app-authorizer.ts';
+import type { AppLeak, AppRecord } from '../keys/stored-epochs.ts';
+import type { VersionSearch } from '../epochs/app-leak.ts';
+import type { PeerRecords } from '../epochs/epoch-guard.ts';
+import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.ts';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.ts';
+import type { RootEpoch } from '../keys/root-keys.ts';
 import {
   changesFrom,
   type ExchangeRequest,
@@ -24,10 +24,10 @@ import {
   type SentApp,
   sentApps,
   type WithMac,
-} from './exchange-messages.js';
-import { Peer } from './peer.js';
-import type { PeerLink } from './peer-link.js';
-import { type QuestionOptions, SingleQuestions } from './single-questions.js';
+} from './exchange-messages.ts';
+import { Peer } from './peer.ts';
+import type { PeerLink } from './peer-link.ts';
+import { type QuestionOptions, SingleQuestions } from './single-questions.ts';
 
 /** The longest waits, in milliseconds. */
 const PATIENCE_MS = {

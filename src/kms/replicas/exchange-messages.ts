@@ -2,12 +2,12 @@
 // A *record* is an application's app epoch and leak. A KMS's *journal* has an application id for each change of a
 // record.
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
-import type { RequestOf, ResponseOf } from '../../client/messages.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { versionNames } from '../epochs/app-leak.js';
-import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
-import type { RootEpoch } from '../keys/root-keys.js';
+import type { RequestOf, ResponseOf } from '../../client/messages.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { versionNames } from '../epochs/app-leak.ts';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.ts';
+import type { RootEpoch } from '../keys/root-keys.ts';
 
 /**
  * The bytes of JSON that the applications in one message may take. Requests are small, because a larger one would queue

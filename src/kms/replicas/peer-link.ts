@@ -1,5 +1,5 @@
-import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.js';
-import { createKmsCall, type KeptConnection, type KmsCallOptions } from '../../client/kms-call.js';
+import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.ts';
+import { createKmsCall, type KeptConnection, type KmsCallOptions } from '../../client/kms-call.ts';
 
 /** One call may take this many milliseconds. A backup waits for the peers, and its command gives up after ten seconds. */
 export const PEER_PATIENCE_MS = 4_000;

@@ -1,8 +1,8 @@
-import { hex } from '../../lib/encoding/hex.js';
-import type { FieldName, Fields, GetMetaResponse } from '../../client/messages.js';
-import { hashesOf, type PublicRoots } from '../keys/keyring.js';
-import { canonicalText } from './shared-settings.js';
-import { differingSettings, type Settings } from './settings-digest.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { FieldName, Fields, GetMetaResponse } from '../../client/messages.ts';
+import { hashesOf, type PublicRoots } from '../keys/keyring.ts';
+import { canonicalText } from './shared-settings.ts';
+import { differingSettings, type Settings } from './settings-digest.ts';
 
 const MAX_ROOTS = 1024;
 const K256_KEY = /^[0-9a-f]{66}$/;

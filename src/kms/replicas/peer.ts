@@ -2,19 +2,19 @@
 // lists the changes of its records in a *journal* with a random name, so another name means another process. In an
 // *exchange*, this KMS and a peer send each other the journal entries that the other side has not had yet.
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
-import type { ResponseOf } from '../../client/messages.js';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { FormatError } from '../../lib/errors/format-error.js';
-import type { Log } from '../../lib/log/log.js';
-import type { KeyEpochs } from '../authorization/app-authorizer.js';
-import { furthest, isAhead } from '../epochs/rollbacks.js';
-import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
-import type { AppRecord, PeerLead } from '../keys/stored-epochs.js';
-import type { Keyring } from '../keys/keyring.js';
+import type { ResponseOf } from '../../client/messages.ts';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { FormatError } from '../../lib/errors/format-error.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { KeyEpochs } from '../authorization/app-authorizer.ts';
+import { furthest, isAhead } from '../epochs/rollbacks.ts';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.ts';
+import type { AppRecord, PeerLead } from '../keys/stored-epochs.ts';
+import type { Keyring } from '../keys/keyring.ts';
 import {
   changesFrom,
   type ExchangeResponse,
@@ -24,8 +24,8 @@ import {
   requestMac,
   ROOM,
   type SentApp,
-} from './exchange-messages.js';
-import { PEER_PATIENCE_MS, type PeerLink } from './peer-link.js';
+} from './exchange-messages.ts';
+import { PEER_PATIENCE_MS, type PeerLink } from './peer-link.ts';
 
 /** Milliseconds between two exchanges. The longer a peer is unreachable, the longer the pause, since it may be retired. */
 const PAUSE_MS = { usual: 1_000, hurried: 250, longest: 30_000 };

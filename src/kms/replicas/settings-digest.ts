@@ -1,7 +1,7 @@
 // The shared settings without their values (spec/replicas.md section 1). The digest finds mistakes and proves nothing.
 // It is short because it must fit into a share of a backup.
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
 
 const NAME_BYTES = 3;
 const VALUE_BYTES = 6;

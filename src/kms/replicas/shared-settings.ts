@@ -1,7 +1,7 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import type { KmsConfig } from '../config/kms-config.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import type { KmsConfig } from '../config/kms-config.ts';
 
 type Table = 'image' | 'authApi' | 'attestation' | 'appraisal';
 type KeysOf<T> = T extends unknown ? keyof T & string : never;

@@ -1,8 +1,8 @@
-import { verifySealingKey } from '../../client/sealing-key.js';
-import type { EpochSource, NamedEpochs } from '../authorization/app-authorizer.js';
-import { readLeakNotice } from '../epochs/app-leak.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { Peer, PeerAnswer } from './peer.js';
+import { verifySealingKey } from '../../client/sealing-key.ts';
+import type { EpochSource, NamedEpochs } from '../authorization/app-authorizer.ts';
+import { readLeakNotice } from '../epochs/app-leak.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { Peer, PeerAnswer } from './peer.ts';
 
 /** An answer is used again for this many milliseconds after it has arrived. */
 const REUSE_MS = 1_000;

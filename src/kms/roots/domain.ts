@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { invalidArgument } from '../../lib/errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
 
 const MAX_BYTES = 253;
 const LABEL = /^(?!-)[A-Za-z0-9-]{1,63}(?<!-)$/;

@@ -1,20 +1,20 @@
-import { randomP256Key } from '../../lib/crypto/p256.js';
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { isSecp256k1Scalar } from '../../lib/crypto/secp256k1.js';
-import { K256Key } from '../../lib/crypto/sign-message.js';
-import { issueRootCa, issueTempCa } from '../../lib/x509/profiles.js';
-import { bootstrapInfoJson, type BootstrapInfo } from '../keys/bootstrap-info.js';
-import type { StoredKeySet } from '../keys/key-store.js';
-import type { OwnEvidence } from '../self/own-evidence.js';
-import type { RootEpoch, RootKeys } from '../keys/root-keys.js';
-import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from '../keys/rpc-certificate.js';
-import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { defaultValidity } from '../../lib/x509/validity.js';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { bootstrapReportData } from '../../lib/crypto/report-data.js';
-import { asNewest, storedRoot } from '../keys/stored-roots.js';
-import { withLeakMark } from '../keys/leak-mark.js';
+import { randomP256Key } from '../../lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { isSecp256k1Scalar } from '../../lib/crypto/secp256k1.ts';
+import { K256Key } from '../../lib/crypto/sign-message.ts';
+import { issueRootCa, issueTempCa } from '../../lib/x509/profiles.ts';
+import { bootstrapInfoJson, type BootstrapInfo } from '../keys/bootstrap-info.ts';
+import type { StoredKeySet } from '../keys/key-store.ts';
+import type { OwnEvidence } from '../self/own-evidence.ts';
+import type { RootEpoch, RootKeys } from '../keys/root-keys.ts';
+import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from '../keys/rpc-certificate.ts';
+import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { defaultValidity } from '../../lib/x509/validity.ts';
+import { encodeAttestation } from '../../attestation/wire/decode.ts';
+import { bootstrapReportData } from '../../lib/crypto/report-data.ts';
+import { asNewest, storedRoot } from '../keys/stored-roots.ts';
+import { withLeakMark } from '../keys/leak-mark.ts';
 
 const MAX_DRAWS = 8;
 

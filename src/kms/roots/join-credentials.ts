@@ -1,5 +1,5 @@
-import type { KmsConfig } from '../config/kms-config.js';
-import { readConfiguredText } from '../../lib/config/load-file.js';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
 
 /** A ticket or token, and some white space around it. */
 const MAX_TICKET_FILE_BYTES = 2048;

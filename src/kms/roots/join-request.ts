@@ -1,6 +1,6 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { isChainHash } from '../config/expected-root.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { isChainHash } from '../config/expected-root.ts';
 
 const MAX_URL = 2048;
 

@@ -1,4 +1,4 @@
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
 
 export interface HandedRoot {
   /** PKCS#8 PEM. */

@@ -1,12 +1,12 @@
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import type { KeySource, KeySourceTarget } from './key-source.js';
-import type { RequestOf, ResponseOf } from '../../client/messages.js';
-import { type ClientCertificateOptions, makeClientCertificate, readTempCa } from '../../client/temp-ca-certificate.js';
-import { createKmsCall, type KmsCall, type KmsCallSession } from '../../client/kms-call.js';
-import { KmsReplicas } from '../../client/kms-replicas.js';
-import { checkAttestedKms } from '../../client/kms-server-trust.js';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.ts';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import { KmsClientError } from '../../lib/errors/kms-client-error.ts';
+import type { KeySource, KeySourceTarget } from './key-source.ts';
+import type { RequestOf, ResponseOf } from '../../client/messages.ts';
+import { type ClientCertificateOptions, makeClientCertificate, readTempCa } from '../../client/temp-ca-certificate.ts';
+import { createKmsCall, type KmsCall, type KmsCallSession } from '../../client/kms-call.ts';
+import { KmsReplicas } from '../../client/kms-replicas.ts';
+import { checkAttestedKms } from '../../client/kms-server-trust.ts';
 
 /** Milliseconds for one call to `KeySource`. */
 const TOTAL_TIMEOUT_MS = 60_000;

@@ -1,22 +1,22 @@
 // A KMS's *record* of an application is the highest app epoch and the leak that it has stored. The kind of a policy is
 // 'listed' for a file, 'asked' for a policy service, and 'monotonic' for a contract or a development policy, whose
 // epochs cannot go back.
-import type { Log } from '../../lib/log/log.js';
+import type { Log } from '../../lib/log/log.ts';
 import {
   type AppAuthorizer,
   appEpochsBy,
   type CurrentRoot,
   type NamedEpochs,
-} from '../authorization/app-authorizer.js';
-import { joinedLeaks, lastLeakedEpoch } from '../epochs/app-leak.js';
-import type { EpochGuard } from '../epochs/epoch-guard.js';
-import { describeRollback, stayProblems } from '../epochs/rollback-advice.js';
-import { type AppRollback, bindingPart, isAhead, rollbackOf, rollbacksIn } from '../epochs/rollbacks.js';
-import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
-import type { AppRecord } from '../keys/stored-epochs.js';
-import type { Keyring } from '../keys/keyring.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { messageChain } from '../../lib/errors/base.js';
+} from '../authorization/app-authorizer.ts';
+import { joinedLeaks, lastLeakedEpoch } from '../epochs/app-leak.ts';
+import type { EpochGuard } from '../epochs/epoch-guard.ts';
+import { describeRollback, stayProblems } from '../epochs/rollback-advice.ts';
+import { type AppRollback, bindingPart, isAhead, rollbackOf, rollbacksIn } from '../epochs/rollbacks.ts';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.ts';
+import type { AppRecord } from '../keys/stored-epochs.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { messageChain } from '../../lib/errors/base.ts';
 
 /** Bounds each list of applications, because a development policy admits any id. */
 const MAX_APPS = 100_000;

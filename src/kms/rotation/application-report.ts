@@ -3,10 +3,10 @@ import {
   type CurrentRoot,
   type EpochSource,
   oldestRootOf,
-} from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
-import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS } from './key-history.js';
-import { diagnosed, type DiagnosticCode } from '../../lib/errors/diagnostic.js';
+} from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS } from './key-history.ts';
+import { diagnosed, type DiagnosticCode } from '../../lib/errors/diagnostic.ts';
 
 export interface ApplicationSources {
   readonly policy: Pick<AppAuthorizer, 'epochSource' | 'appRootEpoch' | 'info'>;

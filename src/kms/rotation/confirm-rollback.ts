@@ -1,16 +1,16 @@
 // Going back takes two parties: the policy's owner names the earlier epoch, and an administrator of each KMS confirms it.
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { Log } from '../../lib/log/log.js';
-import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.js';
-import { lastLeakedEpoch, NO_LEAK } from '../epochs/app-leak.js';
-import type { LiveKeyring } from '../epochs/live-keyring.js';
-import { furthest } from '../epochs/rollbacks.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
-import type { EpochExchange } from '../replicas/epoch-exchange.js';
-import type { Peer } from '../replicas/peer.js';
-import type { EpochLogs } from './next-activation.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.ts';
+import { lastLeakedEpoch, NO_LEAK } from '../epochs/app-leak.ts';
+import type { LiveKeyring } from '../epochs/live-keyring.ts';
+import { furthest } from '../epochs/rollbacks.ts';
+import type { ServedEpochs } from '../epochs/served-epochs.ts';
+import type { EpochExchange } from '../replicas/epoch-exchange.ts';
+import type { Peer } from '../replicas/peer.ts';
+import type { EpochLogs } from './next-activation.ts';
 
 /** What the audit log says about a rollback. */
 export interface RollbackRecord {

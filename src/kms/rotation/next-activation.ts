@@ -1,12 +1,12 @@
 // A root is *pending* while this KMS holds it, but has not activated it yet. Each root epoch has an audit log of its
 // own.
-import { messageChain } from '../../lib/errors/base.js';
-import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { KeyHistory } from './key-history.js';
-import type { LiveKeyring } from '../epochs/live-keyring.js';
-import type { ServedRecordStore } from '../epochs/served-epochs.js';
-import type { VersionSearch } from '../epochs/app-leak.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { KeyHistory } from './key-history.ts';
+import type { LiveKeyring } from '../epochs/live-keyring.ts';
+import type { ServedRecordStore } from '../epochs/served-epochs.ts';
+import type { VersionSearch } from '../epochs/app-leak.ts';
 
 /** Port: the audit logs of the root epochs. */
 export interface EpochLogs extends VersionSearch {

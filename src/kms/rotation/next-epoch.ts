@@ -1,6 +1,6 @@
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
 
 /**
  * Returns the epoch that a new root may be made for, which is the one after the policy's current epoch. It refuses if

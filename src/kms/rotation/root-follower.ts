@@ -1,20 +1,20 @@
 // A `registry` is what the policy says of the roots: the current one, and the newest that it *registers*. The folder
 // `replaced/` keeps roots that this KMS has set aside, and `core.join` lists the replicas to fetch roots from.
-import { backoff } from '../../lib/async/backoff.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { KmsConfig } from '../config/kms-config.js';
-import { messageChain } from '../../lib/errors/base.js';
-import type { AppAuthorizer, CurrentRoot } from '../authorization/app-authorizer.js';
-import { registeredConflict, registryProblem } from '../epochs/epoch-report.js';
-import type { LiveKeyring } from '../epochs/live-keyring.js';
-import type { RootRotation } from './root-rotation.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
-import type { TrustDomain } from '../identity/trust-domain.js';
-import type { Problem, Readiness } from '../health/readiness.js';
-import type { Log } from '../../lib/log/log.js';
-import { gauge, type Metric } from '../../lib/metrics/metric.js';
-import { joinCredentials } from '../roots/join-credentials.js';
-import type { Timing } from '../../lib/async/timing.js';
+import { backoff } from '../../lib/async/backoff.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import type { AppAuthorizer, CurrentRoot } from '../authorization/app-authorizer.ts';
+import { registeredConflict, registryProblem } from '../epochs/epoch-report.ts';
+import type { LiveKeyring } from '../epochs/live-keyring.ts';
+import type { RootRotation } from './root-rotation.ts';
+import type { ServedEpochs } from '../epochs/served-epochs.ts';
+import type { TrustDomain } from '../identity/trust-domain.ts';
+import type { Problem, Readiness } from '../health/readiness.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { gauge, type Metric } from '../../lib/metrics/metric.ts';
+import { joinCredentials } from '../roots/join-credentials.ts';
+import type { Timing } from '../../lib/async/timing.ts';
 
 /** Milliseconds between two rounds through `core.join`. */
 const FETCH_PAUSE = { first: 2_000, most: 30_000 };

@@ -1,22 +1,22 @@
 // A `registry` is what the policy says of the roots: the current one, and the newest that it *registers*. With a
 // contract, `confirmed` is the registry in the confirmed blocks, and `head` is that in the chain's newest block. Other
 // policies have only `confirmed`. A root that is *set aside* is kept in the folder `replaced/`.
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { Log } from '../../lib/log/log.js';
-import type { AdmissionRules } from '../admission/admit.js';
-import type { CurrentRoot, KmsOperation, WantedEpochs } from '../authorization/app-authorizer.js';
-import { type Keyring, rootEpochHash } from '../keys/keyring.js';
-import { generateNextRoot } from '../roots/generate-keys.js';
-import { checkSourceToken, checkSourceUrl } from '../roots/join-request.js';
-import type { KeySource } from '../roots/key-source.js';
-import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.js';
-import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../self/own-evidence.js';
-import type { Applications } from './application-report.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { AdmissionRules } from '../admission/admit.ts';
+import type { CurrentRoot, KmsOperation, WantedEpochs } from '../authorization/app-authorizer.ts';
+import { type Keyring, rootEpochHash } from '../keys/keyring.ts';
+import { generateNextRoot } from '../roots/generate-keys.ts';
+import { checkSourceToken, checkSourceUrl } from '../roots/join-request.ts';
+import type { KeySource } from '../roots/key-source.ts';
+import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.ts';
+import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../self/own-evidence.ts';
+import type { Applications } from './application-report.ts';
 import {
   asNote,
   type EpochReport,
@@ -26,13 +26,13 @@ import {
   stateOf,
   unconfirmedProblem,
   withFindings,
-} from '../epochs/epoch-report.js';
-import { rollBackApp, rollBackRoot, type RollbackRecord, type RollbackServices } from './confirm-rollback.js';
-import type { Findings } from './key-history.js';
-import type { LiveKeyring } from '../epochs/live-keyring.js';
-import { nextEpoch } from './next-epoch.js';
-import type { EpochComparison } from '../replicas/epoch-comparison.js';
-import { appEpochReport, applicationsOf, appRollbacks, reportOf, type ReportSources } from './rotation-report.js';
+} from '../epochs/epoch-report.ts';
+import { rollBackApp, rollBackRoot, type RollbackRecord, type RollbackServices } from './confirm-rollback.ts';
+import type { Findings } from './key-history.ts';
+import type { LiveKeyring } from '../epochs/live-keyring.ts';
+import { nextEpoch } from './next-epoch.ts';
+import type { EpochComparison } from '../replicas/epoch-comparison.ts';
+import { appEpochReport, applicationsOf, appRollbacks, reportOf, type ReportSources } from './rotation-report.ts';
 
 export interface RotationServices extends ReportSources {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };

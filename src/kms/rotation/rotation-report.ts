@@ -1,14 +1,14 @@
-import type { AdmissionRules } from '../admission/admit.js';
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
+import type { AdmissionRules } from '../admission/admit.ts';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
+import type { Keyring } from '../keys/keyring.ts';
 import {
   applicationReport,
   type Applications,
   type ApplicationSources,
   gatherApplications,
-} from './application-report.js';
-import type { EpochGuard } from '../epochs/epoch-guard.js';
-import { type AppFollower, APPS_AT_ONCE } from './app-follower.js';
+} from './application-report.ts';
+import type { EpochGuard } from '../epochs/epoch-guard.ts';
+import { type AppFollower, APPS_AT_ONCE } from './app-follower.ts';
 import {
   asNote,
   awaitedEpoch,
@@ -20,14 +20,14 @@ import {
   returnToLeak,
   unconfirmedProblem,
   withFindings,
-} from '../epochs/epoch-report.js';
-import { type Findings, NAMED_APPS } from './key-history.js';
-import type { EpochLogs, NextActivation } from './next-activation.js';
-import type { EpochComparison } from '../replicas/epoch-comparison.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
-import { describeRollback } from '../epochs/rollback-advice.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+} from '../epochs/epoch-report.ts';
+import { type Findings, NAMED_APPS } from './key-history.ts';
+import type { EpochLogs, NextActivation } from './next-activation.ts';
+import type { EpochComparison } from '../replicas/epoch-comparison.ts';
+import type { ServedEpochs } from '../epochs/served-epochs.ts';
+import { describeRollback } from '../epochs/rollback-advice.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 export interface ReportSources {
   readonly served: ServedEpochs;

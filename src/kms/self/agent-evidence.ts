@@ -1,12 +1,12 @@
-import { decodeAttestation } from '../../attestation/wire/decode.js';
-import type { AgentResponseOf } from '../../client/messages.js';
-import { makeProofForAgent, PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { OwnEvidence } from './own-evidence.js';
-import { type AgentCall, RefusedArgument } from './agent-http.js';
+import { decodeAttestation } from '../../attestation/wire/decode.ts';
+import type { AgentResponseOf } from '../../client/messages.ts';
+import { makeProofForAgent, PROOF_KEY_NAME } from '../../lib/crypto/key-proof.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex, parseHex } from '../../lib/encoding/hex.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { OwnEvidence } from './own-evidence.ts';
+import { type AgentCall, RefusedArgument } from './agent-http.ts';
 
 /**
  * Evidence of the KMS's own machine from the guest agent on it (notes/kms.md sections 7 and 12).

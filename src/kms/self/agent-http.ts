@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { networkError, TimedOut } from '../../http/client/failures.js';
-import { httpEndpoint } from '../../http/client/http-endpoint.js';
-import { readPrpcResponse } from '../../http/client/prpc-response.js';
-import type { VsockConnector } from '../../http/client/transport.js';
-import type { AgentMethod, AgentRequestOf, AgentResponseOf } from '../../client/messages.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { networkError, TimedOut } from '../../http/client/failures.ts';
+import { httpEndpoint } from '../../http/client/http-endpoint.ts';
+import { readPrpcResponse } from '../../http/client/prpc-response.ts';
+import type { VsockConnector } from '../../http/client/transport.ts';
+import type { AgentMethod, AgentRequestOf, AgentResponseOf } from '../../client/messages.ts';
 
 /** Bytes: an attestation in hex and the other fields of a response. */
 const MAX_RESPONSE_BYTES = 2 * 1024 * 1024;

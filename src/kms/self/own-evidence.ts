@@ -1,13 +1,13 @@
-import { appraise } from '../../attestation/appraisal/appraise.js';
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.js';
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { type BootInfo, bootInfo } from '../../attestation/evidence/boot-info.js';
-import type { AppInfoOptions } from '../../attestation/evidence/measurements.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import type { AppAuthorizer } from '../authorization/app-authorizer.js';
-import { againstSnpMinimum } from '../authorization/snp-minimum.js';
+import { appraise } from '../../attestation/appraisal/appraise.ts';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.ts';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.ts';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import { type BootInfo, bootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { AppInfoOptions } from '../../attestation/evidence/measurements.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import type { AppAuthorizer } from '../authorization/app-authorizer.ts';
+import { againstSnpMinimum } from '../authorization/snp-minimum.ts';
 
 /** Port: evidence of the KMS's own machine. */
 export interface OwnEvidence {

@@ -1,14 +1,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { AppAuthorizer } from '../authorization/app-authorizer.js';
-import { NO_REPORT_DATA, type OwnEvidence, ownBootInfo } from './own-evidence.js';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.ts';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { AppAuthorizer } from '../authorization/app-authorizer.ts';
+import { NO_REPORT_DATA, type OwnEvidence, ownBootInfo } from './own-evidence.ts';
 
 /** Milliseconds for which calls wait for a new verdict while the last one is valid: a vendor may be slow to fail. */
 const PATIENCE_MS = 2_000;

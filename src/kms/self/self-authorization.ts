@@ -1,9 +1,9 @@
-import { Recent } from '../../lib/async/recent.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { AppAuthorizer, KmsOperation } from '../authorization/app-authorizer.js';
-import { isDenial } from '../authorization/denial.js';
-import type { OwnVerdict } from './own-verdict.js';
-import { assertGateOpen, type ReleaseGates } from '../authorization/release-gate.js';
+import { Recent } from '../../lib/async/recent.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { AppAuthorizer, KmsOperation } from '../authorization/app-authorizer.ts';
+import { isDenial } from '../authorization/denial.ts';
+import type { OwnVerdict } from './own-verdict.ts';
+import { assertGateOpen, type ReleaseGates } from '../authorization/release-gate.ts';
 
 /**
  * Milliseconds for which an answer of the policy is reused for calls that anybody may make as often as they like; never

@@ -1,20 +1,20 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { CacheState } from '../../verifier/collateral/collateral-cache.js';
-import type { CollateralCacheConfig } from '../../verifier/config/collateral-config.js';
-import { DeviceNotListed } from '../policy/device-refusals.js';
-import type { SelfAuthorization } from '../self/self-authorization.js';
-import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { madeAt } from '../../lib/x509/validity.js';
-import { CLOCK_TOLERANCE } from '../../verifier/collateral/verification-clock.js';
-import { GREATEST_LEADS } from '../../lib/x509/ending.js';
-import type { KmsEndings } from '../health/kms-endings.js';
-import { endingProblems } from '../health/ending-problems.js';
-import type { Problem, Readiness } from '../health/readiness.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import type { CacheState } from '../../verifier/collateral/collateral-cache.ts';
+import type { CollateralCacheConfig } from '../../verifier/config/collateral-config.ts';
+import { DeviceNotListed } from '../policy/device-refusals.ts';
+import type { SelfAuthorization } from '../self/self-authorization.ts';
+import { certificateEnd } from '../../lib/x509/certificate-end.ts';
+import { madeAt } from '../../lib/x509/validity.ts';
+import { CLOCK_TOLERANCE } from '../../verifier/collateral/verification-clock.ts';
+import { GREATEST_LEADS } from '../../lib/x509/ending.ts';
+import type { KmsEndings } from '../health/kms-endings.ts';
+import { endingProblems } from '../health/ending-problems.ts';
+import type { Problem, Readiness } from '../health/readiness.ts';
 
 const DAY = 86_400;
 /** Refreshes of collateral that may fail in a row without a warning. */

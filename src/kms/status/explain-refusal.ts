@@ -1,12 +1,12 @@
-import { judge } from '../../attestation/appraisal/appraise.js';
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { machineId } from '../../attestation/evidence/machine-id.js';
-import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-error.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { type AdmissionRequest, type AdmissionRules, subjectOf } from '../admission/admit.js';
-import type { PolicyAdvice, PolicyChange } from '../authorization/app-authorizer.js';
-import { assertPassesGate } from '../authorization/release-gate.js';
-import { verifyImage } from '../admission/verify-image.js';
+import { judge } from '../../attestation/appraisal/appraise.ts';
+import type { BootInfo } from '../../attestation/evidence/boot-info.ts';
+import { machineId } from '../../attestation/evidence/machine-id.ts';
+import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-error.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { type AdmissionRequest, type AdmissionRules, subjectOf } from '../admission/admit.ts';
+import type { PolicyAdvice, PolicyChange } from '../authorization/app-authorizer.ts';
+import { assertPassesGate } from '../authorization/release-gate.ts';
+import { verifyImage } from '../admission/verify-image.ts';
 
 export interface Reason {
   /** As in docs/reference/refusals.md. */

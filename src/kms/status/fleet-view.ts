@@ -1,17 +1,17 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
-import type { Log } from '../../lib/log/log.js';
-import { gauge, type Metric } from '../../lib/metrics/metric.js';
-import type { CurrentRoot } from '../authorization/app-authorizer.js';
-import type { BackupPolicy } from '../backup/holders.js';
-import { StoredBackups, type StoredBackupsOptions } from '../backup/stored-backups.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { SeenRevision } from '../policy/seen-revision.js';
-import type { Problem } from '../health/readiness.js';
-import type { Peer } from '../replicas/peer.js';
-import { ReplicaWatch } from './replica-watch.js';
-import { type Settings, settingsDigest } from '../replicas/settings-digest.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { gauge, type Metric } from '../../lib/metrics/metric.ts';
+import type { CurrentRoot } from '../authorization/app-authorizer.ts';
+import type { BackupPolicy } from '../backup/holders.ts';
+import { StoredBackups, type StoredBackupsOptions } from '../backup/stored-backups.ts';
+import type { Keyring } from '../keys/keyring.ts';
+import type { SeenRevision } from '../policy/seen-revision.ts';
+import type { Problem } from '../health/readiness.ts';
+import type { Peer } from '../replicas/peer.ts';
+import { ReplicaWatch } from './replica-watch.ts';
+import { type Settings, settingsDigest } from '../replicas/settings-digest.ts';
 
 /** A status waits only this many milliseconds for the policy and the peers, since it is needed most when they are down. */
 const STATUS_PATIENCE_MS = { policy: 2_000, peers: 1_000 };

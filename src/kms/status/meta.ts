@@ -1,14 +1,14 @@
-import { Recent } from '../../lib/async/recent.js';
-import type { AppAuthorizer, AuthorizerInfo } from '../authorization/app-authorizer.js';
-import type { BackupPolicy } from '../backup/holders.js';
-import { type BootstrapInfo, parseBootstrapInfo } from '../keys/bootstrap-info.js';
-import { explainOutage } from '../authorization/denial.js';
-import type { LogCheckpoint } from '../audit/log-checkpoint.js';
-import type { HeldEpoch, Keyring } from '../keys/keyring.js';
-import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { serverCaOf } from '../../lib/x509/server-ca.js';
-import { asNewest, storedRoot } from '../keys/stored-roots.js';
+import { Recent } from '../../lib/async/recent.ts';
+import type { AppAuthorizer, AuthorizerInfo } from '../authorization/app-authorizer.ts';
+import type { BackupPolicy } from '../backup/holders.ts';
+import { type BootstrapInfo, parseBootstrapInfo } from '../keys/bootstrap-info.ts';
+import { explainOutage } from '../authorization/denial.ts';
+import type { LogCheckpoint } from '../audit/log-checkpoint.ts';
+import type { HeldEpoch, Keyring } from '../keys/keyring.ts';
+import { PUBLIC_ANSWER_MS } from '../self/self-authorization.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { serverCaOf } from '../../lib/x509/server-ca.ts';
+import { asNewest, storedRoot } from '../keys/stored-roots.ts';
 
 /** Public information about a KMS. */
 export interface Meta {

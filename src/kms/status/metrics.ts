@@ -1,7 +1,7 @@
-import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import { Counter } from '../../lib/metrics/counter.js';
-import type { Metric } from '../../lib/metrics/metric.js';
-import { RELEASING_METHODS } from '../release/release-log.js';
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.ts';
+import { Counter } from '../../lib/metrics/counter.ts';
+import type { Metric } from '../../lib/metrics/metric.ts';
+import { RELEASING_METHODS } from '../release/release-log.ts';
 
 const PLATFORMS = Object.keys(PLATFORM_NAMES);
 

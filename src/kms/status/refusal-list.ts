@@ -1,4 +1,4 @@
-import type { Reason, RefusedMachine, Refusal } from './explain-refusal.js';
+import type { Reason, RefusedMachine, Refusal } from './explain-refusal.ts';
 
 const MAX_ENTRIES = 256;
 /** Largest part of the list that one machine can fill, whatever applications it claims to run. */

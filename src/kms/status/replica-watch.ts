@@ -1,9 +1,9 @@
-import type { Log } from '../../lib/log/log.js';
-import type { Metric } from '../../lib/metrics/metric.js';
-import type { BackupPolicy } from '../backup/holders.js';
-import type { PublicRoots } from '../keys/keyring.js';
-import type { Problem } from '../health/readiness.js';
-import type { Peer } from '../replicas/peer.js';
+import type { Log } from '../../lib/log/log.ts';
+import type { Metric } from '../../lib/metrics/metric.ts';
+import type { BackupPolicy } from '../backup/holders.ts';
+import type { PublicRoots } from '../keys/keyring.ts';
+import type { Problem } from '../health/readiness.ts';
+import type { Peer } from '../replicas/peer.ts';
 import {
   compareWithPeer,
   type Comparison,
@@ -12,9 +12,9 @@ import {
   type OwnState,
   type PeerState,
   readPeerState,
-} from '../replicas/peer-state.js';
-import { canonicalText } from '../replicas/shared-settings.js';
-import { diagnosed } from '../../lib/errors/diagnostic.js';
+} from '../replicas/peer-state.ts';
+import { canonicalText } from '../replicas/shared-settings.ts';
+import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** A difference is reported after this many milliseconds, because an edit takes time to reach every replica. */
 const LASTING_MS = 90_000;

@@ -1,7 +1,7 @@
-import type { AdmissionRules } from '../admission/admit.js';
-import { explainRefusal, type Refusal, refusedMachine } from './explain-refusal.js';
-import { refusalKey, RefusalList } from './refusal-list.js';
-import type { Log } from '../../lib/log/log.js';
+import type { AdmissionRules } from '../admission/admit.ts';
+import { explainRefusal, type Refusal, refusedMachine } from './explain-refusal.ts';
+import { refusalKey, RefusalList } from './refusal-list.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 const KMS_ADVICE =
   'compute the measurement from image and compose file: whoever is registered as a KMS gets the root keys';

@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { readdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { newestRoot, withoutRoot, withRoot } from '../keys/stored-roots.js';
-import type { StoredKeySet, StoredRoot } from '../keys/key-store.js';
-import type { DurableFiles } from '../../lib/files/durable-files.js';
-import { assertLocked } from './directory-lock.js';
-import { ATTESTATION, EARLIER, NEWEST, readRoot } from './earlier-roots.js';
-import { entriesOf, type Repairs } from './key-files.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { newestRoot, withoutRoot, withRoot } from '../keys/stored-roots.ts';
+import type { StoredKeySet, StoredRoot } from '../keys/key-store.ts';
+import type { DurableFiles } from '../../lib/files/durable-files.ts';
+import { assertLocked } from './directory-lock.ts';
+import { ATTESTATION, EARLIER, NEWEST, readRoot } from './earlier-roots.ts';
+import { entriesOf, type Repairs } from './key-files.ts';
 
 const STAGING = '.rotation-staging';
 /** A journal: each file is named by the URL-encoded path that it moves to. The rename to this name is the commit. */

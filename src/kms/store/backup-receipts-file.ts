@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { z } from 'zod';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
-import { foldersOf, type ServedLocations } from './served-epochs-file.js';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { readWholeFile } from '../../lib/files/read-file.ts';
+import { foldersOf, type ServedLocations } from './served-epochs-file.ts';
 
 const FILE = 'stored-backups.json';
 const MAX_BYTES = 1024 * 1024;

@@ -2,10 +2,10 @@ import { constants } from 'node:fs';
 import { open, readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { NativeBinding } from '../../native/binding.js';
-import { whyUnopenable } from './disk-probes.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import type { NativeBinding } from '../../native/binding.ts';
+import { whyUnopenable } from './disk-probes.ts';
 
 /**
  * Locks a file against every other process, until it is released or this process ends. DEVICE_BUSY when the deadline

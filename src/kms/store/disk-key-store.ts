@@ -1,8 +1,8 @@
 import { lstat, mkdir, readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { KeyStore, StoredKeySet } from '../keys/key-store.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import type { KeyStore, StoredKeySet } from '../keys/key-store.ts';
 import {
   addRoot,
   assertNoRootHalfAdded,
@@ -10,10 +10,10 @@ import {
   finishAddingRoot,
   type RootChange,
   rootsSetAside,
-} from './add-root.js';
-import { assertLocked, DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
-import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
-import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
+} from './add-root.ts';
+import { assertLocked, DirectoryLock, type DirectoryLockOptions } from './directory-lock.ts';
+import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.ts';
+import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.ts';
 import {
   readK256Key,
   readOptionalText,
@@ -21,8 +21,8 @@ import {
   readSecretFile,
   type Repairs,
   warnOfOpenDirectory,
-} from './key-files.js';
-import { unlessAbsent } from '../../lib/files/read-file.js';
+} from './key-files.ts';
+import { unlessAbsent } from '../../lib/files/read-file.ts';
 
 interface KeyFile {
   readonly name: string;

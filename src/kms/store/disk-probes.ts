@@ -2,8 +2,8 @@
 import { constants, existsSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
-import { diskSpaceAt } from '../../lib/files/disk-space.js';
-import { whyUnwritable } from '../../lib/files/why-unwritable.js';
+import { diskSpaceAt } from '../../lib/files/disk-space.ts';
+import { whyUnwritable } from '../../lib/files/why-unwritable.ts';
 
 /** Why a file could not be opened with these flags, or made if it is missing; null if it could. */
 export async function whyUnopenable(path: string, flags: number): Promise<string | null> {

@@ -1,10 +1,10 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { printable } from '../../lib/encoding/printable.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { StoredRoot } from '../keys/key-store.js';
-import type { DurableFiles } from '../../lib/files/durable-files.js';
-import { readK256Key, readOptionalText, readPublicFile, readSecretFile, type Repairs } from './key-files.js';
+import { printable } from '../../lib/encoding/printable.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import type { StoredRoot } from '../keys/key-store.ts';
+import type { DurableFiles } from '../../lib/files/durable-files.ts';
+import { readK256Key, readOptionalText, readPublicFile, readSecretFile, type Repairs } from './key-files.ts';
 
 /** Folder of a key directory with the roots before the last rotation, a folder for each epoch (notes/epochs.md section 11.1). */
 export const EARLIER = 'epochs';

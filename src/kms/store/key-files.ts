@@ -1,8 +1,8 @@
 import { fchmodSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { type FileDemands, FileError, readWholeFile, unlessAbsent } from '../../lib/files/read-file.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { type FileDemands, FileError, readWholeFile, unlessAbsent } from '../../lib/files/read-file.ts';
 
 const MAX_FILE_BYTES = 1024 * 1024;
 const OTHERS = 0o077;

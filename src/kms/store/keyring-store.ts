@@ -1,15 +1,15 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { allRoots, asNewest } from '../keys/stored-roots.js';
-import type { KeyStore, StoredKeySet } from '../keys/key-store.js';
-import { assertNoRootHalfAdded } from './add-root.js';
-import { assertLocked } from './directory-lock.js';
-import { COMMITTED, type DiskKeyStoreOptions, lockedStore, STAGING } from './disk-key-store.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { EARLIER, NEWEST, readEarlierRoots, readEpochMarker, readRoot, writeEarlierRoots } from './earlier-roots.js';
-import { entriesOf, readOptionalText, warnOfOpenDirectory } from './key-files.js';
-import { type KeyDirectories, loadTlsFiles, type TlsFileOptions, writeTlsFiles } from './tls-files.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { allRoots, asNewest } from '../keys/stored-roots.ts';
+import type { KeyStore, StoredKeySet } from '../keys/key-store.ts';
+import { assertNoRootHalfAdded } from './add-root.ts';
+import { assertLocked } from './directory-lock.ts';
+import { COMMITTED, type DiskKeyStoreOptions, lockedStore, STAGING } from './disk-key-store.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { EARLIER, NEWEST, readEarlierRoots, readEpochMarker, readRoot, writeEarlierRoots } from './earlier-roots.ts';
+import { entriesOf, readOptionalText, warnOfOpenDirectory } from './key-files.ts';
+import { type KeyDirectories, loadTlsFiles, type TlsFileOptions, writeTlsFiles } from './tls-files.ts';
 
 /**
  * The two directories of notes/epochs.md section 11.2: the roots of every epoch in the keyring, and in `certDir` only what

@@ -1,16 +1,16 @@
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { LockFileRequest } from '../../native/binding.js';
-import type { KmsConfig } from '../config/kms-config.js';
-import { NativeModuleError } from '../../lib/errors/native-module-error.js';
-import { withoutRoot, withRoot } from '../keys/stored-roots.js';
-import type { CertificateFile, KeyStore, StoredKeySet } from '../keys/key-store.js';
-import { pinnedKeyStore } from '../keys/pinned-key-store.js';
-import { loadNative } from '../../native/loader.js';
-import { createDiskKeyStore, readKeyDirectory } from './disk-key-store.js';
-import type { LockFile } from './directory-lock.js';
-import { createKeyringStore, readKeyring } from './keyring-store.js';
-import { lockBySocket } from './socket-lock.js';
-import type { Log } from '../../lib/log/log.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import type { LockFileRequest } from '../../native/binding.ts';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { NativeModuleError } from '../../lib/errors/native-module-error.ts';
+import { withoutRoot, withRoot } from '../keys/stored-roots.ts';
+import type { CertificateFile, KeyStore, StoredKeySet } from '../keys/key-store.ts';
+import { pinnedKeyStore } from '../keys/pinned-key-store.ts';
+import { loadNative } from '../../native/loader.ts';
+import { createDiskKeyStore, readKeyDirectory } from './disk-key-store.ts';
+import type { LockFile } from './directory-lock.ts';
+import { createKeyringStore, readKeyring } from './keyring-store.ts';
+import { lockBySocket } from './socket-lock.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 /** Longer than a stopping KMS takes to finish its calls. */
 const WAIT_MS = 15_000;

@@ -1,15 +1,15 @@
 import { mkdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { KmsConfig } from '../config/kms-config.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { FileError, readWholeFile } from '../../lib/files/read-file.js';
-import { whyUnwritable } from '../../lib/files/why-unwritable.js';
-import { NOTHING_SERVED, type ServedRecordStore } from '../epochs/served-epochs.js';
-import type { ServedRecord } from '../keys/stored-epochs.js';
-import { mergedRecords, servedRecordJson, servedRecordSchema } from '../epochs/served-record.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { freeBytesAt } from './disk-probes.js';
+import type { KmsConfig } from '../config/kms-config.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import { FileError, readWholeFile } from '../../lib/files/read-file.ts';
+import { whyUnwritable } from '../../lib/files/why-unwritable.ts';
+import { NOTHING_SERVED, type ServedRecordStore } from '../epochs/served-epochs.ts';
+import type { ServedRecord } from '../keys/stored-epochs.ts';
+import { mergedRecords, servedRecordJson, servedRecordSchema } from '../epochs/served-record.ts';
+import { DurableFiles } from '../../lib/files/durable-files.ts';
+import { freeBytesAt } from './disk-probes.ts';
 
 const SERVED_FILE = 'served-epochs.json';
 /** Zeros, which are deleted to make room for the record on a full disk. */

@@ -6,9 +6,9 @@ import { readdir, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { dirname, join, normalize } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { type FileLock, type LockFileRequest } from '../../native/binding.js';
-import { isAlive } from '../../lib/files/live-socket.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.ts';
+import { type FileLock, type LockFileRequest } from '../../native/binding.ts';
+import { isAlive } from '../../lib/files/live-socket.ts';
 
 /** That of macOS. Some versions of Node cut a longer path in silence. */
 const MAX_PATH_BYTES = 103;

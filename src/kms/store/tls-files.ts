@@ -1,17 +1,17 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { type P256Key, randomP256Key } from '../../lib/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { StoredKeySet, StoredRoot } from '../keys/key-store.js';
-import { loadRoot } from '../keys/load-root-keys.js';
-import { listedRoots, makeRpcCertificate } from '../keys/rpc-certificate.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { issueTempCa } from '../../lib/x509/profiles.js';
-import { defaultValidity } from '../../lib/x509/validity.js';
-import type { DurableFiles } from '../../lib/files/durable-files.js';
-import { whyUnwritable } from '../../lib/files/why-unwritable.js';
-import { entriesOf, readOptionalText, readSecretFile, type Repairs } from './key-files.js';
+import { type P256Key, randomP256Key } from '../../lib/crypto/p256.ts';
+import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.ts';
+import { KeyStoreError } from '../../lib/errors/key-store-error.ts';
+import type { StoredKeySet, StoredRoot } from '../keys/key-store.ts';
+import { loadRoot } from '../keys/load-root-keys.ts';
+import { listedRoots, makeRpcCertificate } from '../keys/rpc-certificate.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { issueTempCa } from '../../lib/x509/profiles.ts';
+import { defaultValidity } from '../../lib/x509/validity.ts';
+import type { DurableFiles } from '../../lib/files/durable-files.ts';
+import { whyUnwritable } from '../../lib/files/why-unwritable.ts';
+import { entriesOf, readOptionalText, readSecretFile, type Repairs } from './key-files.ts';
 
 /**
  * What a KMS with a keyring keeps in `core.cert_dir`. No derived key depends on it. Only `rpc.key` lies beside the roots,

@@ -1,5 +1,5 @@
-import { ServiceError } from '../errors/service-error.js';
-import { Trace, withTrace } from '../log/trace.js';
+import { ServiceError } from '../errors/service-error.ts';
+import { Trace, withTrace } from '../log/trace.ts';
 
 /** A small call costs about as much as the HTTP handling around it, a large one several times as much. */
 export type CallSize = 'small' | 'large';

@@ -1,4 +1,4 @@
-import { BoundedMap, type MapBounds } from './bounded-map.js';
+import { BoundedMap, type MapBounds } from './bounded-map.ts';
 
 export interface RenewingCacheOptions<T> extends MapBounds {
   /** Unix seconds. */

@@ -1,4 +1,4 @@
-import { FairLanes } from './fair-lanes.js';
+import { FairLanes } from './fair-lanes.ts';
 
 /** Runs `work` when it is the sender's turn. `work` must not throw. */
 export type Schedule = (sender: string, work: () => void) => void;

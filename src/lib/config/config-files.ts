@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { isAbsolute, resolve } from 'node:path';
-import { loadConfigFile } from './load-file.js';
-import { isTable, mergeDocuments } from './merge.js';
+import { loadConfigFile } from './load-file.ts';
+import { isTable, mergeDocuments } from './merge.ts';
 
 /** The merged configuration files, not checked yet. */
 export interface ConfigDocument {

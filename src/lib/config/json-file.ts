@@ -1,12 +1,12 @@
-import { sha256 } from '../crypto/sha256.js';
-import { MAX_JSON_BYTES } from '../encoding/file-sizes.js';
-import { hex } from '../encoding/hex.js';
-import { type DuplicateKey, readJson } from '../encoding/json.js';
-import { FormatError } from '../errors/format-error.js';
-import { PolicyError } from '../errors/policy-error.js';
-import { FileError, readWholeFileSync } from '../files/read-file.js';
-import { replacementCheck } from '../files/replaced-file.js';
-import { duplicateProblem } from './json-problems.js';
+import { sha256 } from '../crypto/sha256.ts';
+import { MAX_JSON_BYTES } from '../encoding/file-sizes.ts';
+import { hex } from '../encoding/hex.ts';
+import { type DuplicateKey, readJson } from '../encoding/json.ts';
+import { FormatError } from '../errors/format-error.ts';
+import { PolicyError } from '../errors/policy-error.ts';
+import { FileError, readWholeFileSync } from '../files/read-file.ts';
+import { replacementCheck } from '../files/replaced-file.ts';
+import { duplicateProblem } from './json-problems.ts';
 
 export const MAX_JSON_FILE_BYTES = MAX_JSON_BYTES;
 

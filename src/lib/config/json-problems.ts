@@ -1,5 +1,5 @@
 import type { ZodError } from 'zod';
-import type { DuplicateKey } from '../encoding/json.js';
+import type { DuplicateKey } from '../encoding/json.ts';
 
 /** Problems reported for one value. */
 const MAX_ISSUES = 4;

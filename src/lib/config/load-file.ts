@@ -1,10 +1,10 @@
 import type { z, ZodType } from 'zod';
-import { readJson, reportRepeats } from '../encoding/json.js';
-import { decodeText } from '../encoding/text.js';
-import { ConfigError } from '../errors/config-error.js';
-import { readOrThrow } from '../errors/format-error.js';
-import { type FileDemands, FileError, readWholeFileSync } from '../files/read-file.js';
-import { readToml } from './toml.js';
+import { readJson, reportRepeats } from '../encoding/json.ts';
+import { decodeText } from '../encoding/text.ts';
+import { ConfigError } from '../errors/config-error.ts';
+import { readOrThrow } from '../errors/format-error.ts';
+import { type FileDemands, FileError, readWholeFileSync } from '../files/read-file.ts';
+import { readToml } from './toml.ts';
 
 /** Bytes. A larger file is a configuration error. */
 const MAX_CONFIG_BYTES = 1024 * 1024;

@@ -1,4 +1,4 @@
-import { ConfigError } from '../errors/config-error.js';
+import { ConfigError } from '../errors/config-error.ts';
 
 /** Deeper tables are refused. */
 const MAX_DEPTH = 8;

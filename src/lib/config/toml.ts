@@ -1,5 +1,5 @@
 import { parse, TomlError } from 'smol-toml';
-import { FormatError } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.ts';
 
 const MAX_DEPTH = 128;
 /** The parser limits the depth of brackets only. Each dot of a key opens a table too. */

@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { ConfigError } from '../errors/config-error.js';
-import { valueAt } from './merge.js';
+import { ConfigError } from '../errors/config-error.ts';
+import { valueAt } from './merge.ts';
 
 /** Schema of a key of upstream's services without meaning here; accepted so that their files load unchanged. */
 export const ignored = z.unknown().optional();

@@ -1,9 +1,9 @@
 import { z } from 'zod';
-import { readEnum } from '../encoding/enum.js';
-import { hex, readHex } from '../encoding/hex.js';
-import { readHost } from '../encoding/host.js';
-import { FormatError, tryRead } from '../errors/format-error.js';
-import { readPath } from '../files/path.js';
+import { readEnum } from '../encoding/enum.ts';
+import { hex, readHex } from '../encoding/hex.ts';
+import { readHost } from '../encoding/host.ts';
+import { FormatError, tryRead } from '../errors/format-error.ts';
+import { readPath } from '../files/path.ts';
 
 /** Schema of text that a reader turns into a value. The reader's FormatError becomes the message of the key. */
 export function textValue<T>(read: (text: string) => T): z.ZodType<T, string> {

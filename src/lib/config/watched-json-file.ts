@@ -1,12 +1,12 @@
-import type { DuplicateKey } from '../encoding/json.js';
-import { messageChain } from '../errors/base.js';
-import { PolicyError, PolicyWentBack } from '../errors/policy-error.js';
-import { versionOf } from '../files/bounded-file.js';
-import { replacementCheck } from '../files/replaced-file.js';
-import { statNamingStalls } from '../files/stalling-stat.js';
-import type { Log } from '../log/log.js';
-import { NotJson, OversizedFile, readJsonFile } from './json-file.js';
-import { WRITE_MS } from './write-in-place.js';
+import type { DuplicateKey } from '../encoding/json.ts';
+import { messageChain } from '../errors/base.ts';
+import { PolicyError, PolicyWentBack } from '../errors/policy-error.ts';
+import { versionOf } from '../files/bounded-file.ts';
+import { replacementCheck } from '../files/replaced-file.ts';
+import { statNamingStalls } from '../files/stalling-stat.ts';
+import type { Log } from '../log/log.ts';
+import { NotJson, OversizedFile, readJsonFile } from './json-file.ts';
+import { WRITE_MS } from './write-in-place.ts';
 
 /** Milliseconds between two reminders that a file cannot be used. */
 const REMIND_MS = 60_000;

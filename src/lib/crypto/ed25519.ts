@@ -1,7 +1,7 @@
 import { createPublicKey, sign, verify } from 'node:crypto';
 import { ed25519 } from '@noble/curves/ed25519.js';
-import { KeyMaterialError } from './key-error.js';
-import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.js';
+import { KeyMaterialError } from './key-error.ts';
+import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.ts';
 
 /** An Ed25519 key pair with its key object kept: importing costs as much as signing. */
 export interface Ed25519Key {

@@ -1,9 +1,9 @@
 // The parts of JWT-SVIDs that the KMS and its clients share (spec/identity.md section 4).
-import { equalBytes, uint32 } from '../encoding/bytes.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { pointFromSpki } from './p256-encoding.js';
-import { base64url, p256Jwk } from './p256-public-key.js';
-import { sha256 } from './sha256.js';
+import { equalBytes, uint32 } from '../encoding/bytes.ts';
+import { invalidArgument } from '../errors/service-error.ts';
+import { pointFromSpki } from './p256-encoding.ts';
+import { base64url, p256Jwk } from './p256-public-key.ts';
+import { sha256 } from './sha256.ts';
 
 export const TOKEN_ALGORITHM = 'ES256';
 /** Prefix of the message with which the secp256k1 root endorses a token key. */

@@ -1,4 +1,4 @@
-import { DstackError } from '../errors/base.js';
+import { DstackError } from '../errors/base.ts';
 
 export type KeyMaterialCode =
   | 'PRIVATE_KEY_INVALID'

@@ -1,7 +1,7 @@
 // The proof that a caller of the KMS has a key of the application already (spec/key-release.md section 5.4).
 import { createHmac } from 'node:crypto';
-import { uint32, uint64 } from '../encoding/bytes.js';
-import { hkdfSha256 } from './hkdf.js';
+import { uint32, uint64 } from '../encoding/bytes.ts';
+import { hkdfSha256 } from './hkdf.ts';
 
 /** The name of the application's key that makes proofs. */
 export const PROOF_KEY_NAME = 'dstack/kms-proof-v1';

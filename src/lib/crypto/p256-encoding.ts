@@ -1,4 +1,4 @@
-import { KeyMaterialError } from './key-error.js';
+import { KeyMaterialError } from './key-error.ts';
 
 const fromHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
 

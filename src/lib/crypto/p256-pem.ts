@@ -1,7 +1,7 @@
-import { bitStringBytes, children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
-import { decodePem, encodePem, PemError } from '../encoding/pem.js';
-import { KeyMaterialError } from './key-error.js';
-import { P256Key } from './p256.js';
+import { bitStringBytes, children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../encoding/der.ts';
+import { decodePem, encodePem, PemError } from '../encoding/pem.ts';
+import { KeyMaterialError } from './key-error.ts';
+import { P256Key } from './p256.ts';
 
 const LABEL = 'PRIVATE KEY';
 const EC_PUBLIC_KEY = '1.2.840.10045.2.1';

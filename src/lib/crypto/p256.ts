@@ -8,10 +8,10 @@ import {
   sign,
   verify,
 } from 'node:crypto';
-import { hkdfSha256 } from './hkdf.js';
-import { KeyMaterialError } from './key-error.js';
-import { pkcs8FromScalar, pointFromSpki, spkiFromPoint } from './p256-encoding.js';
-import { base64url, p256Jwk, P256PublicKey } from './p256-public-key.js';
+import { hkdfSha256 } from './hkdf.ts';
+import { KeyMaterialError } from './key-error.ts';
+import { pkcs8FromScalar, pointFromSpki, spkiFromPoint } from './p256-encoding.ts';
+import { base64url, p256Jwk, P256PublicKey } from './p256-public-key.ts';
 
 /** Computes all public keys: each new one sets up the curve again, and holds native memory until it is collected. */
 let ecdh: ECDH | undefined;

@@ -1,7 +1,7 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { hex } from '../encoding/hex.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { reportDataDigest, type ReportDataHash } from './report-data-hash.js';
+import { hex } from '../encoding/hex.ts';
+import { invalidArgument } from '../errors/service-error.ts';
+import { reportDataDigest, type ReportDataHash } from './report-data-hash.ts';
 
 /** Length of a report's user data on every platform, in bytes. */
 export const REPORT_DATA_LENGTH = 64;

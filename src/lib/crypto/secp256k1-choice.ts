@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module';
-import { ownFile } from '../files/build-version.js';
-import type { Secp256k1 } from './secp256k1-javascript.js';
+import { ownFile } from '../files/build-version.ts';
+import type { Secp256k1 } from './secp256k1-javascript.ts';
 
 /** The global by which `dstack dev` marks the services that it starts. Unlike a setting, no operator gives it by mistake. */
 export const STARTED_BY_DEV = 'dstackStartedByDev';
@@ -42,7 +42,7 @@ export const signsInJavaScript = (): boolean => forPrivateKeys !== undefined;
 /** Lets this process check signatures in JavaScript if it has no binding. Private keys still need the binding. */
 export async function allowChecksWithoutBinding(): Promise<void> {
   if (loadBinding() instanceof Error)
-    forPublicValues = (await import('./secp256k1-javascript.js')).JAVASCRIPT_SECP256K1;
+    forPublicValues = (await import('./secp256k1-javascript.ts')).JAVASCRIPT_SECP256K1;
 }
 
 /**

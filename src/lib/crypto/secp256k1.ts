@@ -1,6 +1,6 @@
-import { isAllZero } from '../encoding/bytes.js';
-import { KeyMaterialError } from './key-error.js';
-import { privateSecp256k1, publicSecp256k1 } from './secp256k1-choice.js';
+import { isAllZero } from '../encoding/bytes.ts';
+import { KeyMaterialError } from './key-error.ts';
+import { privateSecp256k1, publicSecp256k1 } from './secp256k1-choice.ts';
 
 /** True when `scalar` is 32 bytes of a number from 1 to n - 1. */
 export function isSecp256k1Scalar(scalar: Uint8Array): boolean {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../errors/service-error.ts';
 
 /** Exporter of the TLS connection that evidence is bound to (RFC 8446 section 7.5, no context): 32 bytes. */
 export const SESSION_EXPORTER = { label: 'EXPORTER-dstack-session', length: 32 } as const;

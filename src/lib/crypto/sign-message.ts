@@ -1,8 +1,8 @@
-import { hex } from '../encoding/hex.js';
-import { keccak256 } from './keccak.js';
-import { KeyMaterialError } from './key-error.js';
-import { recoverSecp256k1, secp256k1PublicKey, signSecp256k1Recoverable } from './secp256k1.js';
-import { uint64 } from '../encoding/bytes.js';
+import { hex } from '../encoding/hex.ts';
+import { keccak256 } from './keccak.ts';
+import { KeyMaterialError } from './key-error.ts';
+import { recoverSecp256k1, secp256k1PublicKey, signSecp256k1Recoverable } from './secp256k1.ts';
+import { uint64 } from '../encoding/bytes.ts';
 
 /**
  * A secp256k1 signing key of a KMS or an app. The private value is behind a getter, so that loggers and serializers do

@@ -1,7 +1,7 @@
 // One piece of evidence for the TLS keys of a site and many challenges (spec/signed-data.md section 6).
-import { equalBytes } from '../encoding/bytes.js';
-import { REPORT_DATA_TAG, taggedReportData } from './report-data.js';
-import { sha256 } from './sha256.js';
+import { equalBytes } from '../encoding/bytes.ts';
+import { REPORT_DATA_TAG, taggedReportData } from './report-data.ts';
+import { sha256 } from './sha256.ts';
 
 /** A verifier asks for the statement with these bytes at the start of its challenge. */
 export const SITE_MARK: Uint8Array = new TextEncoder().encode('dstack/1+site/1:');

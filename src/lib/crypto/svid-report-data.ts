@@ -1,4 +1,4 @@
-import { taggedReportData } from './report-data.js';
+import { taggedReportData } from './report-data.ts';
 
 /**
  * Report data of a request for an X.509-SVID. Under this tag the evidence is useless in an RA-TLS certificate, and

@@ -1,5 +1,5 @@
-import { KeyMaterialError } from './key-error.js';
-import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.js';
+import { KeyMaterialError } from './key-error.ts';
+import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.ts';
 
 /**
  * 32-byte X25519 public key of a raw 32-byte secret, which is clamped inside the function as RFC 7748

@@ -1,6 +1,6 @@
-import { DstackError } from '../errors/base.js';
-import { ByteReader } from './byte-reader.js';
-import { utf8 } from './utf8.js';
+import { DstackError } from '../errors/base.ts';
+import { ByteReader } from './byte-reader.ts';
+import { utf8 } from './utf8.ts';
 
 /** The bytes are not valid CBOR (RFC 8949) or exceed this decoder's limits. */
 export class CborError extends DstackError<'CBOR_MALFORMED'> {

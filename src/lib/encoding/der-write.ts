@@ -1,4 +1,4 @@
-import { DerError, TAG } from './der.js';
+import { DerError, TAG } from './der.ts';
 
 /** A TLV that is not written yet. */
 export interface Nested {

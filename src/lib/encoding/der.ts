@@ -1,4 +1,4 @@
-import { DstackError } from '../errors/base.js';
+import { DstackError } from '../errors/base.ts';
 
 /** The bytes are not valid DER (X.690) or exceed this decoder's limits. */
 export class DerError extends DstackError<'DER_MALFORMED'> {

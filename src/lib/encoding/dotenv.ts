@@ -1,5 +1,5 @@
-import { FormatError } from '../errors/format-error.js';
-import { decodeText, positionIn } from './text.js';
+import { FormatError } from '../errors/format-error.ts';
+import { decodeText, positionIn } from './text.ts';
 
 const MAX_LENGTH = 1024 * 1024;
 const ASSIGNMENT = /^\s*(?:export\s+)?([A-Za-z_]\w*)\s*=(\s*)/;

@@ -1,4 +1,4 @@
-import { FormatError } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.ts';
 
 /**
  * One word of a list, spelt exactly.

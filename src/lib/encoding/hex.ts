@@ -1,4 +1,4 @@
-import { FormatError } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.ts';
 
 /** Lower case, two digits a byte, without `0x`. */
 export function hex(bytes: Uint8Array): string {

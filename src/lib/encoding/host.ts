@@ -1,4 +1,4 @@
-import { FormatError } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.ts';
 
 // Underscores are no part of host names, but container networks resolve names that have them.
 const LABEL = /^\w([\w-]{0,61}\w)?$/;

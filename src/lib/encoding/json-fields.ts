@@ -1,5 +1,5 @@
-import { parseHex } from './hex.js';
-import { parseIfJson } from './json-limits.js';
+import { parseHex } from './hex.ts';
+import { parseIfJson } from './json-limits.ts';
 
 /** Makes the error for a document: `detail` names the document and the field, and never quotes a value. */
 export type JsonErrorMaker = (detail: string, options?: { readonly cause?: unknown }) => Error;

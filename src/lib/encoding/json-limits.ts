@@ -1,6 +1,6 @@
-import { FormatError } from '../errors/format-error.js';
-import { closingQuote } from './json-string.js';
-import { positionIn } from './text.js';
+import { FormatError } from '../errors/format-error.ts';
+import { closingQuote } from './json-string.ts';
+import { positionIn } from './text.ts';
 
 /** As in serde_json, which upstream dstack reads the same files with. */
 const MAX_JSON_DEPTH = 128;

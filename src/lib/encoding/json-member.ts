@@ -1,4 +1,4 @@
-import { closingQuote } from './json-string.js';
+import { closingQuote } from './json-string.ts';
 
 /** The place of a member in the text of an object. */
 export interface JsonMember {

@@ -1,9 +1,9 @@
 import { printParseErrorCode, visit } from 'jsonc-parser';
-import { FormatError } from '../errors/format-error.js';
-import { isJsonObject } from './json-fields.js';
-import { checkJsonLimits } from './json-limits.js';
-import { printable } from './printable.js';
-import { decodeText, positionIn } from './text.js';
+import { FormatError } from '../errors/format-error.ts';
+import { isJsonObject } from './json-fields.ts';
+import { checkJsonLimits } from './json-limits.ts';
+import { printable } from './printable.ts';
+import { decodeText, positionIn } from './text.ts';
 
 export interface DuplicateKey {
   /** From the top of the document to the key itself. */

@@ -1,4 +1,4 @@
-import { MsgpackError, type MsgpackReader } from './msgpack.js';
+import { MsgpackError, type MsgpackReader } from './msgpack.ts';
 
 /** Reader of one struct field, and its default when missing. */
 export interface FieldSpec<T> {

@@ -1,4 +1,4 @@
-import { ByteWriter, isShortAscii } from './byte-writer.js';
+import { ByteWriter, isShortAscii } from './byte-writer.ts';
 
 /**
  * Writes MessagePack with the shortest encoding of every length and integer, as in recorded attestations

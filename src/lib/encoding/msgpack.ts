@@ -1,6 +1,6 @@
-import { DstackError } from '../errors/base.js';
-import { ByteReader } from './byte-reader.js';
-import { utf8 } from './utf8.js';
+import { DstackError } from '../errors/base.ts';
+import { ByteReader } from './byte-reader.ts';
+import { utf8 } from './utf8.ts';
 
 /** The bytes are not valid MessagePack, or not of the type asked for. */
 export class MsgpackError extends DstackError<'MSGPACK_MALFORMED'> {

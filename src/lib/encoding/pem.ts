@@ -1,5 +1,5 @@
-import { DstackError } from '../errors/base.js';
-import { parseBase64 } from './base64.js';
+import { DstackError } from '../errors/base.ts';
+import { parseBase64 } from './base64.ts';
 
 /** The text is not valid PEM (RFC 7468) or holds more blocks than allowed. */
 export class PemError extends DstackError<'PEM_MALFORMED'> {

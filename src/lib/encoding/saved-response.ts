@@ -1,6 +1,6 @@
-import { FormatError, tryRead } from '../errors/format-error.js';
-import { latin1 } from './bytes.js';
-import { decodeText } from './text.js';
+import { FormatError, tryRead } from '../errors/format-error.ts';
+import { latin1 } from './bytes.ts';
+import { decodeText } from './text.ts';
 
 /** Input that may be an HTTP response as `curl -i` saves it, or only its body. */
 export interface SavedResponse {

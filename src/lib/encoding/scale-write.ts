@@ -1,5 +1,5 @@
-import { ByteWriter } from './byte-writer.js';
-import { ScaleError } from './scale.js';
+import { ByteWriter } from './byte-writer.ts';
+import { ScaleError } from './scale.ts';
 
 /**
  * Writes SCALE primitives (notes/attestation.md section 3.1); compact integers in their shortest form.

@@ -1,6 +1,6 @@
-import { DstackError } from '../errors/base.js';
-import { ByteReader } from './byte-reader.js';
-import { utf8 } from './utf8.js';
+import { DstackError } from '../errors/base.ts';
+import { ByteReader } from './byte-reader.ts';
+import { utf8 } from './utf8.ts';
 
 /**
  * The bytes are not valid SCALE or exceed this decoder's limits. The texts of the common errors, and of `field`, are

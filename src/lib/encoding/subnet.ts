@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { FormatError } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.ts';
 
 export interface Subnet {
   readonly address: string;

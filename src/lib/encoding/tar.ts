@@ -1,6 +1,6 @@
 // The main entries of the package are minified, which auditors could not read.
 import { type EntryData, Parser } from 'tar/core/raw';
-import { DstackError } from '../errors/base.js';
+import { DstackError } from '../errors/base.ts';
 
 /** The bytes are not a tar archive, or one with anything but files and directories. */
 export class TarError extends DstackError<'TAR_MALFORMED'> {

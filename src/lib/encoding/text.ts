@@ -1,4 +1,4 @@
-import { FormatError } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.ts';
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 

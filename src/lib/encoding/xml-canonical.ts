@@ -1,4 +1,4 @@
-import type { XmlAttribute, XmlElement } from './xml.js';
+import type { XmlAttribute, XmlElement } from './xml.ts';
 
 /**
  * Canonical form of an element and everything in it but `omitted` (Canonical XML 1.1, without comments). Its own start

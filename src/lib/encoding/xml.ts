@@ -1,5 +1,5 @@
-import { DstackError } from '../errors/base.js';
-import { utf8 } from './utf8.js';
+import { DstackError } from '../errors/base.ts';
+import { utf8 } from './utf8.ts';
 
 /** The bytes are not XML of the strict kind read here, or exceed its limits. */
 export class XmlError extends DstackError<'XML_MALFORMED'> {

@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /** Why genuine evidence is not acceptable. */
 export type AppraisalCode =

@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 export type CollateralCode =
   /** No service delivered it: no connection, no response in time, or a refusal. */

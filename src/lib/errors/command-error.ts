@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /** Why a command did not do its work; decides its exit status. */
 export type CommandErrorCode =

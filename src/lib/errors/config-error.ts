@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 export type ConfigCode =
   /** CONFIG_MISSING: no configuration file was found, and one is needed. */

@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /** Why this machine could not produce evidence. */
 export type EvidenceSourceCode =

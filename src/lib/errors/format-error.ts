@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /**
  * A text or value is not in the format that was expected. The message is a predicate ("must be …", "is not valid

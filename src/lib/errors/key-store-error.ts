@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 export type KeyStoreCode =
   /** Some key files exist and others do not; an operator must look into it. */

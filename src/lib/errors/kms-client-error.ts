@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 export type KmsClientCode =
   /** No connection, no response in time, or the connection broke. */

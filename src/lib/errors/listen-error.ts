@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 export type ListenCode =
   /** Another socket listens there already. */

@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 export type NativeModuleCode = 'NATIVE_MODULE_MISSING' | 'NATIVE_MODULE_INVALID';
 

@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /** A refusal by the release policy, or the reason why it could not decide. */
 export type PolicyCode =

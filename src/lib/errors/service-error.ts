@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /** The codes a caller can see on the wire, whichever protocol it came through (spec/api.md section 2.1). */
 export type ServiceCode =

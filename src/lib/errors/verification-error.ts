@@ -1,12 +1,12 @@
-import { DstackError, orNull } from './base.js';
-import type { DcapCode } from './codes/dcap.js';
-import type { EvidenceCode } from './codes/evidence.js';
-import type { GpuCode } from './codes/gpu.js';
-import type { NsmCode } from './codes/nsm.js';
-import type { SevSnpCode } from './codes/sev-snp.js';
-import type { SignatureChainCode } from './codes/signature-chain.js';
-import type { TpmCode } from './codes/tpm.js';
-import type { X509Code } from './codes/x509.js';
+import { DstackError, orNull } from './base.ts';
+import type { DcapCode } from './codes/dcap.ts';
+import type { EvidenceCode } from './codes/evidence.ts';
+import type { GpuCode } from './codes/gpu.ts';
+import type { NsmCode } from './codes/nsm.ts';
+import type { SevSnpCode } from './codes/sev-snp.ts';
+import type { SignatureChainCode } from './codes/signature-chain.ts';
+import type { TpmCode } from './codes/tpm.ts';
+import type { X509Code } from './codes/x509.ts';
 
 export type VerificationCode =
   | DcapCode

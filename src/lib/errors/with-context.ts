@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError } from './base.ts';
 
 /**
  * The same error one level further out: same class, code and further fields, `context` as message and the original as

@@ -1,7 +1,7 @@
 import type { Stats } from 'node:fs';
 import { stat } from 'node:fs/promises';
-import { CollateralError } from '../errors/collateral-error.js';
-import { FileError, readWholeFile, unlessAbsent } from './read-file.js';
+import { CollateralError } from '../errors/collateral-error.ts';
+import { FileError, readWholeFile, unlessAbsent } from './read-file.ts';
 
 /**
  * A whole file, or null when there is none. Links are not followed.

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
-import { oneAtATime } from '../async/one-at-a-time.js';
-import { withTimeLimit } from '../async/time-limit.js';
+import { oneAtATime } from '../async/one-at-a-time.ts';
+import { withTimeLimit } from '../async/time-limit.ts';
 
 /** Milliseconds that a caller waits for its turn and its work together. */
 const PATIENCE_MS = 5_000;

@@ -1,6 +1,6 @@
 import { closeSync, constants, fstatSync, openSync, readSync, type Stats } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
-import { DstackError, isError } from '../errors/base.js';
+import { DstackError, isError } from '../errors/base.ts';
 
 export type FileCode = 'FILE_ABSENT' | 'FILE_UNREADABLE' | 'FILE_NOT_REGULAR' | 'FILE_TOO_LARGE' | 'FILE_REPLACED';
 

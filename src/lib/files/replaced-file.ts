@@ -2,7 +2,7 @@
 // takes its name outside. Every careful editor saves in that way.
 import { readFileSync, realpathSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
-import { FileError } from './read-file.js';
+import { FileError } from './read-file.ts';
 
 /**
  * Returns a function that throws FileError FILE_REPLACED once the file at `path` is known to be left over. Call it when

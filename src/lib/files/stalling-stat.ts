@@ -1,5 +1,5 @@
 import { type Stats, statSync } from 'node:fs';
-import type { Log } from '../log/log.js';
+import type { Log } from '../log/log.ts';
 
 /** Milliseconds of waiting that are worth a warning. */
 const STALL_MS = 5_000;

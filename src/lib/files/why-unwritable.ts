@@ -1,6 +1,6 @@
 import { access, constants, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
-import { DiskStalled, DiskTurns } from './disk-turns.js';
+import { DiskStalled, DiskTurns } from './disk-turns.ts';
 
 /** Why this process could not write into a folder, after making it if it is missing; null if it could. Changes nothing. */
 export async function whyUnwritable(folder: string): Promise<string | null> {

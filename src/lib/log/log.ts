@@ -1,5 +1,5 @@
-import { DstackError } from '../errors/base.js';
-import { ServiceError } from '../errors/service-error.js';
+import { DstackError } from '../errors/base.ts';
+import { ServiceError } from '../errors/service-error.ts';
 
 /** The logger interface this project uses; pino implements it. */
 export interface Log {

@@ -1,4 +1,4 @@
-import type { Labels, Metric, Sample } from './metric.js';
+import type { Labels, Metric, Sample } from './metric.ts';
 
 /** Counts events, separately for each combination of labels. */
 export class Counter<L extends Labels = Labels> implements Metric {

@@ -1,4 +1,4 @@
-import type { Metric, Sample } from './metric.js';
+import type { Metric, Sample } from './metric.ts';
 
 /** Seconds: from a key that an agent derives to the deadline of a call. */
 const BOUNDS = [0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];

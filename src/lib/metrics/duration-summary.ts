@@ -1,4 +1,4 @@
-import type { Metric, Sample } from './metric.js';
+import type { Metric, Sample } from './metric.ts';
 
 /** Number and total time of operations, in seconds. */
 export class DurationSummary implements Metric {

@@ -1,8 +1,8 @@
-import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Certificate } from './certificate.js';
-import { certificateDistributionPoints } from './issuing-distribution-point.js';
-import { EXTENSION_OID, PKIX_OID } from './oids.js';
+import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { Certificate } from './certificate.ts';
+import { certificateDistributionPoints } from './issuing-distribution-point.ts';
+import { EXTENSION_OID, PKIX_OID } from './oids.ts';
 
 const MAX_ACCESS_DESCRIPTIONS = 16;
 const MAX_URL_LENGTH = 2048;

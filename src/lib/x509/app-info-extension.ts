@@ -1,4 +1,4 @@
-import { MsgpackWriter } from '../encoding/msgpack-write.js';
+import { MsgpackWriter } from '../encoding/msgpack-write.ts';
 
 /**
  * Identity and measurements from an attestation (notes/attestation.md section 5), which a certificate may carry beside

@@ -1,8 +1,8 @@
-import { TAG } from '../encoding/der.js';
-import { contextConstructed, type DerPart, integer, nested, oid, sequence, time } from '../encoding/der-write.js';
-import { type ExtensionToWrite, nestedExtension } from './standard-extensions.js';
-import type { CertificateSigner } from './signer.js';
-import type { Validity } from './validity.js';
+import { TAG } from '../encoding/der.ts';
+import { contextConstructed, type DerPart, integer, nested, oid, sequence, time } from '../encoding/der-write.ts';
+import { type ExtensionToWrite, nestedExtension } from './standard-extensions.ts';
+import type { CertificateSigner } from './signer.ts';
+import type { Validity } from './validity.ts';
 
 /** A certificate to be built, field by field; nothing is added or reordered. */
 export interface CertificateToBuild extends Validity {

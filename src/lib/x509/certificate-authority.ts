@@ -1,13 +1,13 @@
-import { KeyMaterialError } from '../crypto/key-error.js';
-import type { P256Key } from '../crypto/p256.js';
-import { readDer, TAG } from '../encoding/der.js';
-import { ConfigError } from '../errors/config-error.js';
-import { parseCertificate } from './certificate.js';
-import { type CertificateIssuer, keyIdentifier } from './issue.js';
-import { type SubjectName, subjectNameDer } from './name.js';
-import { EXTENSION_OID, SIGNATURE_OID } from './oids.js';
-import { parsePemChain } from './pem.js';
-import type { CertificateSigner } from './signer.js';
+import { KeyMaterialError } from '../crypto/key-error.ts';
+import type { P256Key } from '../crypto/p256.ts';
+import { readDer, TAG } from '../encoding/der.ts';
+import { ConfigError } from '../errors/config-error.ts';
+import { parseCertificate } from './certificate.ts';
+import { type CertificateIssuer, keyIdentifier } from './issue.ts';
+import { type SubjectName, subjectNameDer } from './name.ts';
+import { EXTENSION_OID, SIGNATURE_OID } from './oids.ts';
+import { parsePemChain } from './pem.ts';
+import type { CertificateSigner } from './signer.ts';
 
 /** A CA: its certificate as text and everything needed to issue under it. */
 export interface CertificateAuthority extends CertificateIssuer {

@@ -1,5 +1,5 @@
-import { parseCertificate } from './certificate.js';
-import { parsePemChain } from './pem.js';
+import { parseCertificate } from './certificate.ts';
+import { parsePemChain } from './pem.ts';
 
 /** Longest chain read here: leaf, application CA, root, and one to spare. */
 const MAX_CHAIN = 4;

@@ -1,10 +1,10 @@
-import { TAG } from '../encoding/der.js';
-import { decodePem, PemError } from '../encoding/pem.js';
-import { decodeText } from '../encoding/text.js';
-import { readOrThrow } from '../errors/format-error.js';
-import { unlessRefused, VerificationError } from '../errors/verification-error.js';
-import { type Certificate, parseCertificate } from './certificate.js';
-import { parseCrl, type RevocationList } from './crl.js';
+import { TAG } from '../encoding/der.ts';
+import { decodePem, PemError } from '../encoding/pem.ts';
+import { decodeText } from '../encoding/text.ts';
+import { readOrThrow } from '../errors/format-error.ts';
+import { unlessRefused, VerificationError } from '../errors/verification-error.ts';
+import { type Certificate, parseCertificate } from './certificate.ts';
+import { parseCrl, type RevocationList } from './crl.ts';
 
 /** Parsed, not verified. */
 export interface CertificateFile {

@@ -1,4 +1,4 @@
-import { equalBytes } from '../encoding/bytes.js';
+import { equalBytes } from '../encoding/bytes.ts';
 import {
   algorithmOid,
   bitStringBytes,
@@ -10,8 +10,8 @@ import {
   readDer,
   TAG,
   unixTime,
-} from '../encoding/der.js';
-import { VerificationError } from '../errors/verification-error.js';
+} from '../encoding/der.ts';
+import { VerificationError } from '../errors/verification-error.ts';
 
 /** One X.509 extension: `value` is the content of extnValue, itself DER of the extension's own type. */
 export interface CertificateExtension {

@@ -1,6 +1,6 @@
-import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
-import { orNull } from '../errors/base.js';
-import { NAME_OID } from './oids.js';
+import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.ts';
+import { orNull } from '../errors/base.ts';
+import { NAME_OID } from './oids.ts';
 
 const MAX_ATTRIBUTES = 16;
 

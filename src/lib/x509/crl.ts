@@ -10,12 +10,12 @@ import {
   readTlv,
   TAG,
   unixTime,
-} from '../encoding/der.js';
-import { hex } from '../encoding/hex.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Signed } from './certificate.js';
-import { type IssuingDistributionPoint, parseIssuingDistributionPoint } from './issuing-distribution-point.js';
-import { EXTENSION_OID } from './oids.js';
+} from '../encoding/der.ts';
+import { hex } from '../encoding/hex.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { Signed } from './certificate.ts';
+import { type IssuingDistributionPoint, parseIssuingDistributionPoint } from './issuing-distribution-point.ts';
+import { EXTENSION_OID } from './oids.ts';
 
 /** A parsed X.509 v2 CRL, its signature not yet checked. Byte fields are views into the input. */
 export interface RevocationList extends Signed {

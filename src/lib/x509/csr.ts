@@ -1,8 +1,8 @@
-import type { P256Key } from '../crypto/p256.js';
-import { ScaleError, ScaleReader } from '../encoding/scale.js';
-import { ScaleWriter } from '../encoding/scale-write.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { MAX_ATTESTATION_BYTES } from './evidence-limit.js';
+import type { P256Key } from '../crypto/p256.ts';
+import { ScaleError, ScaleReader } from '../encoding/scale.ts';
+import { ScaleWriter } from '../encoding/scale-write.ts';
+import { invalidArgument } from '../errors/service-error.ts';
+import { MAX_ATTESTATION_BYTES } from './evidence-limit.ts';
 
 /** The certificate an app requests (notes/kms.md section 6). */
 export interface CsrConfig {

@@ -1,13 +1,13 @@
-import { uint32 } from '../encoding/bytes.js';
-import { DerError, readDer, TAG } from '../encoding/der.js';
-import { octetString } from '../encoding/der-write.js';
-import { utf8 } from '../encoding/utf8.js';
-import { VerificationError } from '../errors/verification-error.js';
-import { type AppInfo, encodeAppInfo } from './app-info-extension.js';
-import type { Certificate } from './certificate.js';
-import { DSTACK_OID } from './oids.js';
-import { decodeRootList, encodeRootList, type ListedRoot } from './root-list.js';
-import type { ExtensionToWrite } from './standard-extensions.js';
+import { uint32 } from '../encoding/bytes.ts';
+import { DerError, readDer, TAG } from '../encoding/der.ts';
+import { octetString } from '../encoding/der-write.ts';
+import { utf8 } from '../encoding/utf8.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import { type AppInfo, encodeAppInfo } from './app-info-extension.ts';
+import type { Certificate } from './certificate.ts';
+import { DSTACK_OID } from './oids.ts';
+import { decodeRootList, encodeRootList, type ListedRoot } from './root-list.ts';
+import type { ExtensionToWrite } from './standard-extensions.ts';
 
 /** Values of the special usage extension (notes/attestation.md section 9.3). */
 export const SPECIAL_USAGE = {

@@ -1,5 +1,5 @@
 // Everything with a date after which it stops keys. docs/guides/renewals.md has a row for each kind.
-import type { Metric } from '../metrics/metric.js';
+import type { Metric } from '../metrics/metric.ts';
 
 const DAY = 86_400;
 const LEAST_LEAD = 900;

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import { pointFromSpki } from '../crypto/p256-encoding.js';
-import { buildCertificate } from './build.js';
-import { dstackExtensions, type DstackExtensions } from './dstack-extensions.js';
-import { type SubjectName, subjectNameDer } from './name.js';
-import type { CertificateSigner } from './signer.js';
+import { pointFromSpki } from '../crypto/p256-encoding.ts';
+import { buildCertificate } from './build.ts';
+import { dstackExtensions, type DstackExtensions } from './dstack-extensions.ts';
+import { type SubjectName, subjectNameDer } from './name.ts';
+import type { CertificateSigner } from './signer.ts';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -15,8 +15,8 @@ import {
   subjectAltName,
   subjectConstraint,
   subjectKeyIdentifier,
-} from './standard-extensions.js';
-import type { Validity } from './validity.js';
+} from './standard-extensions.ts';
+import type { Validity } from './validity.ts';
 
 /** The signing CA: its Name (DER) and its key. */
 export interface CertificateIssuer {

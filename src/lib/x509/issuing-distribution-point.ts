@@ -1,5 +1,5 @@
-import { children, readDer, TAG } from '../encoding/der.js';
-import { VerificationError } from '../errors/verification-error.js';
+import { children, readDer, TAG } from '../encoding/der.ts';
+import { VerificationError } from '../errors/verification-error.ts';
 
 /** The scope of a revocation list (RFC 5280 section 5.2.5), of the kinds this verifier can apply. */
 export interface IssuingDistributionPoint {

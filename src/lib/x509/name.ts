@@ -1,5 +1,5 @@
-import { oid, sequence, set, utf8String } from '../encoding/der-write.js';
-import { NAME_OID } from './oids.js';
+import { oid, sequence, set, utf8String } from '../encoding/der-write.ts';
+import { NAME_OID } from './oids.ts';
 
 /** Subject of a certificate issued here: O, if any, before CN. */
 export interface SubjectName {

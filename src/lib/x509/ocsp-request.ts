@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { bitStringBytes, children, readDer, TAG } from '../encoding/der.js';
-import { octetString, oid, sequence, tlv } from '../encoding/der-write.js';
-import type { Certificate } from './certificate.js';
+import { bitStringBytes, children, readDer, TAG } from '../encoding/der.ts';
+import { octetString, oid, sequence, tlv } from '../encoding/der-write.ts';
+import type { Certificate } from './certificate.ts';
 
 const SHA384 = sequence(oid('2.16.840.1.101.3.4.2.2'), tlv(TAG.null));
 

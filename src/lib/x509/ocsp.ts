@@ -1,4 +1,4 @@
-import { equalBytes } from '../encoding/bytes.js';
+import { equalBytes } from '../encoding/bytes.ts';
 import {
   bitStringBytes,
   children,
@@ -9,15 +9,15 @@ import {
   readDer,
   TAG,
   unixTime,
-} from '../encoding/der.js';
-import { VerificationError } from '../errors/verification-error.js';
-import { type Certificate, parseCertificate } from './certificate.js';
-import { certificateId, type StatusRequest } from './ocsp-request.js';
-import { PKIX_OID } from './oids.js';
-import { publicKeyOf, verifyPath } from './path.js';
-import { pathConstraintsOf } from './path-constraints.js';
-import { verifySignature } from './signature.js';
-import { assertWithin, type TimeWindow } from './time-window.js';
+} from '../encoding/der.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import { type Certificate, parseCertificate } from './certificate.ts';
+import { certificateId, type StatusRequest } from './ocsp-request.ts';
+import { PKIX_OID } from './oids.ts';
+import { publicKeyOf, verifyPath } from './path.ts';
+import { pathConstraintsOf } from './path-constraints.ts';
+import { verifySignature } from './signature.ts';
+import { assertWithin, type TimeWindow } from './time-window.ts';
 
 /** Longest response; real ones have about 1 KiB. */
 export const MAX_OCSP_LENGTH = 16 * 1024;

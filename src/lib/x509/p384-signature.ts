@@ -1,6 +1,6 @@
 import { type KeyObject, verify } from 'node:crypto';
-import { P256PublicKey } from '../crypto/p256-public-key.js';
-import type { VerifyingKey } from './verifying-key.js';
+import { P256PublicKey } from '../crypto/p256-public-key.ts';
+import type { VerifyingKey } from './verifying-key.ts';
 
 export const P384_SIGNATURE_BYTES = 96;
 

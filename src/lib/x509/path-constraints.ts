@@ -1,8 +1,8 @@
-import { perObject } from '../async/per-object.js';
-import { children, DerError, oidText, readDer, TAG } from '../encoding/der.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Certificate } from './certificate.js';
-import { EXTENSION_OID } from './oids.js';
+import { perObject } from '../async/per-object.ts';
+import { children, DerError, oidText, readDer, TAG } from '../encoding/der.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { Certificate } from './certificate.ts';
+import { EXTENSION_OID } from './oids.ts';
 
 /** Extensions a certificate may mark critical, because path validation acts on them or cannot be misled by them. */
 const UNDERSTOOD: ReadonlySet<string> = new Set([

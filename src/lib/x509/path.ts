@@ -1,14 +1,14 @@
-import { perObject } from '../async/per-object.js';
-import { equalBytes } from '../encoding/bytes.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Certificate } from './certificate.js';
-import { EXTENSION_OID } from './oids.js';
-import { type PathConstraints, pathConstraintsOf } from './path-constraints.js';
-import { importSpki } from './public-key.js';
-import type { RevocationChecker } from './revocation.js';
-import { isSignedBy } from './signature.js';
-import { assertWithin, type TimeWindow } from './time-window.js';
-import type { VerifyingKey } from './verifying-key.js';
+import { perObject } from '../async/per-object.ts';
+import { equalBytes } from '../encoding/bytes.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { Certificate } from './certificate.ts';
+import { EXTENSION_OID } from './oids.ts';
+import { type PathConstraints, pathConstraintsOf } from './path-constraints.ts';
+import { importSpki } from './public-key.ts';
+import type { RevocationChecker } from './revocation.ts';
+import { isSignedBy } from './signature.ts';
+import { assertWithin, type TimeWindow } from './time-window.ts';
+import type { VerifyingKey } from './verifying-key.ts';
 
 /** Kinds of public key allowed in a path. `ec` is for vendors that use no RSA. */
 export type KeyKinds = 'ec' | 'ec-or-rsa';

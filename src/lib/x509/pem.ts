@@ -1,5 +1,5 @@
-import { decodePem, encodePem, PemError } from '../encoding/pem.js';
-import { VerificationError } from '../errors/verification-error.js';
+import { decodePem, encodePem, PemError } from '../encoding/pem.ts';
+import { VerificationError } from '../errors/verification-error.ts';
 
 /** A certificate's PEM text: LF line ends, 64 columns, a trailing newline. */
 export function certificatePem(der: Uint8Array): string {

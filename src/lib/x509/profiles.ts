@@ -1,12 +1,12 @@
-import type { P256Key } from '../crypto/p256.js';
-import type { AppInfo } from './app-info-extension.js';
-import { type CertificateAuthority, issuerOf } from './certificate-authority.js';
-import { type DstackExtensions, NO_DSTACK_EXTENSIONS, SPECIAL_USAGE } from './dstack-extensions.js';
-import { type CertificateIssuer, issueCertificate } from './issue.js';
-import type { SubjectName } from './name.js';
-import { PKIX_OID } from './oids.js';
-import { certificatePem } from './pem.js';
-import type { Validity } from './validity.js';
+import type { P256Key } from '../crypto/p256.ts';
+import type { AppInfo } from './app-info-extension.ts';
+import { type CertificateAuthority, issuerOf } from './certificate-authority.ts';
+import { type DstackExtensions, NO_DSTACK_EXTENSIONS, SPECIAL_USAGE } from './dstack-extensions.ts';
+import { type CertificateIssuer, issueCertificate } from './issue.ts';
+import type { SubjectName } from './name.ts';
+import { PKIX_OID } from './oids.ts';
+import { certificatePem } from './pem.ts';
+import type { Validity } from './validity.ts';
 
 /*
  * The certificates of dstack, one function each (notes/kms.md section 5). All return DER. `spki` is a

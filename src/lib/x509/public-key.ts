@@ -1,9 +1,9 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { P256PublicKey } from '../crypto/p256-public-key.js';
-import { algorithmOid, bitStringBytes, children, DerError, expectTag, readDer, TAG } from '../encoding/der.js';
-import { orNull } from '../errors/base.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { VerifyingKey } from './verifying-key.js';
+import { P256PublicKey } from '../crypto/p256-public-key.ts';
+import { algorithmOid, bitStringBytes, children, DerError, expectTag, readDer, TAG } from '../encoding/der.ts';
+import { orNull } from '../errors/base.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { VerifyingKey } from './verifying-key.ts';
 
 interface Curve {
   /**

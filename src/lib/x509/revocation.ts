@@ -1,13 +1,13 @@
-import { equalBytes } from '../encoding/bytes.js';
-import { DerError } from '../encoding/der.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Certificate } from './certificate.js';
-import { type RevocationList, serialKey } from './crl.js';
-import { certificateDistributionPoints } from './issuing-distribution-point.js';
-import type { PathConstraints } from './path-constraints.js';
-import { isSignedBy } from './signature.js';
-import { assertWithin, type TimeWindow } from './time-window.js';
-import type { VerifyingKey } from './verifying-key.js';
+import { equalBytes } from '../encoding/bytes.ts';
+import { DerError } from '../encoding/der.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { Certificate } from './certificate.ts';
+import { type RevocationList, serialKey } from './crl.ts';
+import { certificateDistributionPoints } from './issuing-distribution-point.ts';
+import type { PathConstraints } from './path-constraints.ts';
+import { isSignedBy } from './signature.ts';
+import { assertWithin, type TimeWindow } from './time-window.ts';
+import type { VerifyingKey } from './verifying-key.ts';
 
 /** The key that issued a certificate and therefore its revocation list. */
 export interface CrlIssuer {

@@ -1,13 +1,13 @@
-import { verifyP256 } from '../crypto/p256.js';
-import { parseCertificate } from './certificate.js';
-import type { CertificateAuthority } from './certificate-authority.js';
-import { NO_DSTACK_EXTENSIONS, readSpecialUsage, SPECIAL_USAGE } from './dstack-extensions.js';
-import { issueCertificate } from './issue.js';
-import { certificatePem, parsePemChain } from './pem.js';
-import { ROOT_CA_NAME } from './profiles.js';
-import type { Validity } from './validity.js';
-import { sha256 } from '../crypto/sha256.js';
-import { hex } from '../encoding/hex.js';
+import { verifyP256 } from '../crypto/p256.ts';
+import { parseCertificate } from './certificate.ts';
+import type { CertificateAuthority } from './certificate-authority.ts';
+import { NO_DSTACK_EXTENSIONS, readSpecialUsage, SPECIAL_USAGE } from './dstack-extensions.ts';
+import { issueCertificate } from './issue.ts';
+import { certificatePem, parsePemChain } from './pem.ts';
+import { ROOT_CA_NAME } from './profiles.ts';
+import type { Validity } from './validity.ts';
+import { sha256 } from '../crypto/sha256.ts';
+import { hex } from '../encoding/hex.ts';
 
 /** Rotations that a pin outlasts. */
 export const MAX_ROOT_LINKS = 8;

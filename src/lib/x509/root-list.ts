@@ -1,7 +1,7 @@
 // A pin names only a root's CA, and bundles and sealing keys are signed by its secp256k1 key. The KMS's TLS certificate
 // lists both, so the CA vouches for that key, and whoever steals the TLS key cannot name another (notes/kms.md section 5).
-import { sha256 } from '../crypto/sha256.js';
-import { VerificationError } from '../errors/verification-error.js';
+import { sha256 } from '../crypto/sha256.ts';
+import { VerificationError } from '../errors/verification-error.ts';
 
 export interface ListedRoot {
   /** See `caName`. */

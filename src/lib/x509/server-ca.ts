@@ -1,16 +1,16 @@
 // The server CA is a root's own name and key, signed once more with a path length of 0. A root signs the KMS's TLS
 // certificate directly, and an application's only through the application's CA. So under this anchor only the KMS verifies.
-import { perObject } from '../async/per-object.js';
-import { verifyP256 } from '../crypto/p256.js';
-import { equalBytes } from '../encoding/bytes.js';
-import { DstackError, orNull } from '../errors/base.js';
-import { parseCertificate } from './certificate.js';
-import type { CertificateAuthority } from './certificate-authority.js';
-import { NO_DSTACK_EXTENSIONS } from './dstack-extensions.js';
-import { issueCertificate } from './issue.js';
-import { pathConstraintsOf } from './path-constraints.js';
-import { certificatePem, parsePemChain } from './pem.js';
-import { APP_CA_NAME, ROOT_CA_NAME } from './profiles.js';
+import { perObject } from '../async/per-object.ts';
+import { verifyP256 } from '../crypto/p256.ts';
+import { equalBytes } from '../encoding/bytes.ts';
+import { DstackError, orNull } from '../errors/base.ts';
+import { parseCertificate } from './certificate.ts';
+import type { CertificateAuthority } from './certificate-authority.ts';
+import { NO_DSTACK_EXTENSIONS } from './dstack-extensions.ts';
+import { issueCertificate } from './issue.ts';
+import { pathConstraintsOf } from './path-constraints.ts';
+import { certificatePem, parsePemChain } from './pem.ts';
+import { APP_CA_NAME, ROOT_CA_NAME } from './profiles.ts';
 
 const certificateIn = (pem: string) => parseCertificate(parsePemChain(pem, 1)[0]);
 

@@ -1,11 +1,11 @@
 import { constants, verify } from 'node:crypto';
-import { type EcdsaHash, P256PublicKey } from '../crypto/p256-public-key.js';
-import { children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
-import { orNull } from '../errors/base.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Signed } from './certificate.js';
-import { SIGNATURE_OID } from './oids.js';
-import { isSameKey, type VerifyingKey } from './verifying-key.js';
+import { type EcdsaHash, P256PublicKey } from '../crypto/p256-public-key.ts';
+import { children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../encoding/der.ts';
+import { orNull } from '../errors/base.ts';
+import { VerificationError } from '../errors/verification-error.ts';
+import type { Signed } from './certificate.ts';
+import { SIGNATURE_OID } from './oids.ts';
+import { isSameKey, type VerifyingKey } from './verifying-key.ts';
 
 /** RSASSA-PSS (RFC 8017 appendix A.2.3). */
 const RSASSA_PSS = '1.2.840.113549.1.1.10';

@@ -9,11 +9,11 @@ import {
   octetString,
   oid,
   sequence,
-} from '../encoding/der-write.js';
-import { TAG } from '../encoding/der.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { ipAddressBytes } from './ip-address.js';
-import { EXTENSION_OID, PKIX_OID } from './oids.js';
+} from '../encoding/der-write.ts';
+import { TAG } from '../encoding/der.ts';
+import { invalidArgument } from '../errors/service-error.ts';
+import { ipAddressBytes } from './ip-address.ts';
+import { EXTENSION_OID, PKIX_OID } from './oids.ts';
 
 /** An extension to be written: `value` is the content of extnValue. */
 export interface ExtensionToWrite {

@@ -1,12 +1,12 @@
 import { p256 } from '@noble/curves/nist.js';
-import type { P256Key } from '../crypto/p256.js';
-import { bitString, contextPrimitive, sequence } from '../encoding/der-write.js';
-import { hex } from '../encoding/hex.js';
-import { buildCertificate } from './build.js';
-import { checkedSigner, issuerOf } from './certificate-authority.js';
-import { type CertificateIssuer, keyIdentifier, serialNumber } from './issue.js';
-import { distinguishedName } from './name.js';
-import { EXTENSION_OID, NAME_OID, PKIX_OID } from './oids.js';
+import type { P256Key } from '../crypto/p256.ts';
+import { bitString, contextPrimitive, sequence } from '../encoding/der-write.ts';
+import { hex } from '../encoding/hex.ts';
+import { buildCertificate } from './build.ts';
+import { checkedSigner, issuerOf } from './certificate-authority.ts';
+import { type CertificateIssuer, keyIdentifier, serialNumber } from './issue.ts';
+import { distinguishedName } from './name.ts';
+import { EXTENSION_OID, NAME_OID, PKIX_OID } from './oids.ts';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -14,8 +14,8 @@ import {
   type ExtensionToWrite,
   KEY_USAGE,
   subjectKeyIdentifier,
-} from './standard-extensions.js';
-import { LAST_SECOND, type Validity } from './validity.js';
+} from './standard-extensions.ts';
+import { LAST_SECOND, type Validity } from './validity.ts';
 
 /** A self-signed CA that signs nothing but X.509-SVIDs. */
 export interface IdentityCa extends CertificateIssuer {

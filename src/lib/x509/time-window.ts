@@ -1,4 +1,4 @@
-import { type VerificationCode, VerificationError } from '../errors/verification-error.js';
+import { type VerificationCode, VerificationError } from '../errors/verification-error.ts';
 
 /**
  * Time during which a signed object is valid. Kept with its verdict, so that a cached verdict is checked against the

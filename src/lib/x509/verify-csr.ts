@@ -1,8 +1,8 @@
-import { KeyMaterialError } from '../crypto/key-error.js';
-import { verifyP256 } from '../crypto/p256.js';
-import { algorithmOid, children, DerError, expectTag, readDer, TAG } from '../encoding/der.js';
-import { invalidArgument, type ServiceError } from '../errors/service-error.js';
-import { type Csr, CSR_CONFIRM } from './csr.js';
+import { KeyMaterialError } from '../crypto/key-error.ts';
+import { verifyP256 } from '../crypto/p256.ts';
+import { algorithmOid, children, DerError, expectTag, readDer, TAG } from '../encoding/der.ts';
+import { invalidArgument, type ServiceError } from '../errors/service-error.ts';
+import { type Csr, CSR_CONFIRM } from './csr.ts';
 
 const EC_PUBLIC_KEY = '1.2.840.10045.2.1';
 

@@ -1,6 +1,6 @@
 import type { KeyObject } from 'node:crypto';
-import { P256PublicKey } from '../crypto/p256-public-key.js';
-import { equalBytes } from '../encoding/bytes.js';
+import { P256PublicKey } from '../crypto/p256-public-key.ts';
+import { equalBytes } from '../encoding/bytes.ts';
 
 /** A public key that verifies signatures: our own class for P-256, Node's KeyObject for any other kind. */
 export type VerifyingKey = KeyObject | P256PublicKey;

@@ -1,11 +1,11 @@
-import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { caFingerprint } from '../../kms/keys/bootstrap-info.js';
-import type { AttestationInfo } from '../attestation-info.js';
-import type { MadeKeys, Onboarding } from '../onboarding.js';
-import type { Progress } from '../progress.js';
-import { jsonResponse } from '../../http/rest/json-response.js';
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { caFingerprint } from '../../kms/keys/bootstrap-info.ts';
+import type { AttestationInfo } from '../attestation-info.ts';
+import type { MadeKeys, Onboarding } from '../onboarding.ts';
+import type { Progress } from '../progress.ts';
+import { jsonResponse } from '../../http/rest/json-response.ts';
 
 export interface OnboardStatusOptions {
   readonly onboarding: Pick<Onboarding, 'made' | 'noNewRoot'>;

@@ -1,20 +1,20 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { type AttestationInfoResponseSchema, Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import type { BrowserRules } from '../../http/browser-door.js';
-import { healthRoute } from '../../http/rest/health-route.js';
-import { type AttestationInfo, type AttestationInfoDependencies, attestationInfo } from '../attestation-info.js';
-import { MAX_BACKUP_BYTES } from '../../kms/backup/backup-file.js';
-import type { Restore } from '../../kms/backup/restore.js';
-import type { Onboarding } from '../onboarding.js';
-import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.js';
-import { strangerOptions } from '../../http/evidence-options.js';
-import { readyUrl } from '../../kms/handlers/ready-url.js';
-import type { ReadinessReport } from '../../kms/health/readiness.js';
-import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
-import type { PrpcMount } from '../../http/handler-options.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
+import { type AttestationInfoResponseSchema, Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import type { BrowserRules } from '../../http/browser-door.ts';
+import { healthRoute } from '../../http/rest/health-route.ts';
+import { type AttestationInfo, type AttestationInfoDependencies, attestationInfo } from '../attestation-info.ts';
+import { MAX_BACKUP_BYTES } from '../../kms/backup/backup-file.ts';
+import type { Restore } from '../../kms/backup/restore.ts';
+import type { Onboarding } from '../onboarding.ts';
+import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.ts';
+import { strangerOptions } from '../../http/evidence-options.ts';
+import { readyUrl } from '../../kms/handlers/ready-url.ts';
+import type { ReadinessReport } from '../../kms/health/readiness.ts';
+import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.ts';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import type { PrpcMount } from '../../http/handler-options.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { PlainResponse, PlainRoute } from '../../http/rest/plain-route.ts';
 
 export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
 

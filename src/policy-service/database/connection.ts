@@ -2,14 +2,14 @@
 import type { Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import { DatabaseError } from 'pg';
-import { avoidAddressOf, openSocket } from '../../http/client/open-connection.js';
-import { connectUnix } from '../../http/client/transport.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { DatabaseAddress, DatabaseServer } from './database-url.js';
-import type { Connection } from './port.js';
-import { socketPathOf, startSession } from './session.js';
-import { tlsOf } from './tls-options.js';
+import { avoidAddressOf, openSocket } from '../../http/client/open-connection.ts';
+import { connectUnix } from '../../http/client/transport.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { DatabaseAddress, DatabaseServer } from './database-url.ts';
+import type { Connection } from './port.ts';
+import { socketPathOf, startSession } from './session.ts';
+import { tlsOf } from './tls-options.ts';
 
 /** Milliseconds for the connection, and again for the login. A KMS waits 10 s, in which the next server must get its turn. */
 const STEP_MS = 3_000;

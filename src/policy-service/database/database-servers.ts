@@ -2,11 +2,11 @@
 import { once } from 'node:events';
 import { isIP } from 'node:net';
 import { connect, type ConnectionOptions } from 'node:tls';
-import { addressesOf, openSocket } from '../../http/client/open-connection.js';
-import type { Ending } from '../../lib/x509/ending.js';
-import type { DatabaseAddress, DatabaseServer } from './database-url.js';
-import { tlsOptions } from './tls-options.js';
-import type { WatchedServer } from '../../kms/health/server-watch.js';
+import { addressesOf, openSocket } from '../../http/client/open-connection.ts';
+import type { Ending } from '../../lib/x509/ending.ts';
+import type { DatabaseAddress, DatabaseServer } from './database-url.ts';
+import { tlsOptions } from './tls-options.ts';
+import type { WatchedServer } from '../../kms/health/server-watch.ts';
 import {
   certificatesIn,
   defaultCas,
@@ -16,7 +16,7 @@ import {
   serverEndings,
   type ShownChain,
   takeChain,
-} from '../../kms/health/tls-chain.js';
+} from '../../kms/health/tls-chain.ts';
 
 /** The message SSLRequest of PostgreSQL's protocol. A server that has TLS answers `S`. */
 const SSL_REQUEST = Buffer.from('0000000804d2162f', 'hex');

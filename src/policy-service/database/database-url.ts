@@ -1,9 +1,9 @@
 // The URL of a PostgreSQL database, in the form of libpq. No error quotes it, since it may have a password.
 import { resolve } from 'node:path';
-import { readHost } from '../../lib/encoding/host.js';
-import { isLoopback } from '../../lib/encoding/loopback.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { readPath } from '../../lib/files/path.js';
+import { readHost } from '../../lib/encoding/host.ts';
+import { isLoopback } from '../../lib/encoding/loopback.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { readPath } from '../../lib/files/path.ts';
 
 export interface DatabaseServer {
   /** A name, an address without brackets, or the folder of a unix socket. */

@@ -4,11 +4,11 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { getPassword } from 'pgpass/lib/helper.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { FileError, readWholeFileSync } from '../../lib/files/read-file.js';
+import { decodeText } from '../../lib/encoding/text.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readOrThrow } from '../../lib/errors/format-error.ts';
+import { FileError, readWholeFileSync } from '../../lib/files/read-file.ts';
 
 export interface Login {
   /** As in the URL, or the folder of a unix socket. */

@@ -1,10 +1,10 @@
 // The one table that holds every revision of a policy (spec/policy-revisions.md section 4).
 import { z } from 'zod';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { MAX_REVISION, type Revision, revisionSchema } from '../../kms/authorization/revision.js';
-import type { DatabaseAddress } from './database-url.js';
-import { type Connection, type QueryResult, StatementFailed } from './port.js';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { MAX_REVISION, type Revision, revisionSchema } from '../../kms/authorization/revision.ts';
+import type { DatabaseAddress } from './database-url.ts';
+import { type Connection, type QueryResult, StatementFailed } from './port.ts';
 import {
   assertReadable,
   assertWritable,
@@ -18,8 +18,8 @@ import {
   STRANGE_OWNER,
   strangersTable,
   type TableFacts,
-} from './table-check.js';
-import { CREATE } from './table-definition.js';
+} from './table-check.ts';
+import { CREATE } from './table-definition.ts';
 
 /** Milliseconds for a statement that reads one number, and for one that carries a whole policy. */
 const LIMIT_MS = { look: 3_000, transfer: 30_000 };
@@ -90,12 +90,12 @@ export class PolicyTable {
   }
 
   static async open(address: DatabaseAddress, warn: (text: string) => void): Promise<PolicyTable> {
-    const { connectToPrimary } = await import('./connection.js');
+    const { connectToPrimary } = await import('./connection.ts');
     return new PolicyTable(await connectToPrimary(address), address, warn);
   }
 
   static async openForEdit(address: DatabaseAddress, warn: (text: string) => void): Promise<PolicyTable> {
-    const { connectToOnlyPrimary } = await import('./connection.js');
+    const { connectToOnlyPrimary } = await import('./connection.ts');
     return new PolicyTable(await connectToOnlyPrimary(address, warn), address, warn);
   }
 

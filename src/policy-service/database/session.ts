@@ -4,12 +4,12 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
 import { Client, type ClientConfig, DatabaseError } from 'pg';
-import { avoidAddressOf, isOutdated, nameHasMoved } from '../../http/client/open-connection.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import type { DatabaseAddress, DatabaseServer } from './database-url.js';
-import { passwordOf } from './password.js';
-import { type Connection, type QueryResult, StatementFailed } from './port.js';
+import { avoidAddressOf, isOutdated, nameHasMoved } from '../../http/client/open-connection.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import type { DatabaseAddress, DatabaseServer } from './database-url.ts';
+import { passwordOf } from './password.ts';
+import { type Connection, type QueryResult, StatementFailed } from './port.ts';
 
 export type Session = Omit<Connection, 'serverStart' | 'hasLostTrust'>;
 

@@ -1,7 +1,7 @@
 // Whether `public.dstack_policy` is the team's table. Where every login may create objects in `public`, a stranger can take that name first.
 import { z } from 'zod';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { isOurTrigger } from './table-definition.js';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { isOurTrigger } from './table-definition.ts';
 
 /** Administrators, the roles of roles.sql, and each role with a grant of its own on the schema. */
 const TRUSTED_ROLES = `

@@ -3,11 +3,11 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
-import { readConfiguredText } from '../../lib/config/load-file.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readPath } from '../../lib/files/path.js';
-import type { DatabaseAddress } from './database-url.js';
+import { readConfiguredText } from '../../lib/config/load-file.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { CommandError } from '../../lib/errors/command-error.ts';
+import { readPath } from '../../lib/files/path.ts';
+import type { DatabaseAddress } from './database-url.ts';
 
 const MAX_PEM_BYTES = 1024 * 1024;
 

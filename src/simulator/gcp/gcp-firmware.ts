@@ -1,6 +1,6 @@
-import type { TpmEvent } from '../../attestation/evidence/attestation.js';
-import { replayPcr } from '../../attestation/tpm/pcrs.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
+import type { TpmEvent } from '../../attestation/evidence/attestation.ts';
+import { replayPcr } from '../../attestation/tpm/pcrs.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
 
 const measured = (pcrIndex: number, data: Uint8Array | string): TpmEvent => ({ pcrIndex, digest: sha256(data) });
 const development = (pcrIndex: number, what: string): TpmEvent => measured(pcrIndex, `dstack-node development ${what}`);

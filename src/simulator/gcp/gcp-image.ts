@@ -1,7 +1,7 @@
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { published, type PublishedDocument, record } from '../os-image.js';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { published, type PublishedDocument, record } from '../os-image.ts';
 
 /** An OS image for GCP, as its publisher describes it. */
 export interface DevelopmentGcpImage {

@@ -1,11 +1,11 @@
-import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { replayPcr } from '../../attestation/tpm/pcrs.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { signTpmQuote } from '../tpm/tpm-quote.js';
-import { gcpFirmwareLog } from './gcp-firmware.js';
-import { createDevelopmentTdx, type DevelopmentTdx, type DevelopmentTdxOptions } from '../tdx/tdx-platform.js';
-import { createDevelopmentTpmPki, type TpmPkiOptions } from '../tpm/tpm-pki.js';
+import { replayRuntimeEvents } from '../../attestation/event-log/replay.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { replayPcr } from '../../attestation/tpm/pcrs.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { signTpmQuote } from '../tpm/tpm-quote.ts';
+import { gcpFirmwareLog } from './gcp-firmware.ts';
+import { createDevelopmentTdx, type DevelopmentTdx, type DevelopmentTdxOptions } from '../tdx/tdx-platform.ts';
+import { createDevelopmentTpmPki, type TpmPkiOptions } from '../tpm/tpm-pki.ts';
 
 /** Firmware, kernel image, run-time events: what dstack quotes on GCP (notes/attestation.md section 1.7). */
 const QUOTED = [0, 2, 14] as const;

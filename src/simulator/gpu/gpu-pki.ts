@@ -1,10 +1,10 @@
-import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
-import { integer, octetString, oid, sequence } from '../../lib/encoding/der-write.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import type { StatusRequest } from '../../lib/x509/ocsp-request.js';
-import type { ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
-import { developmentCertificate } from '../development-certificate.js';
-import { seededBytes, type SeededKey, seededKey } from '../seeded-keys.js';
+import type { GpuRoots } from '../../attestation/roots/nvidia-roots.ts';
+import { integer, octetString, oid, sequence } from '../../lib/encoding/der-write.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import type { StatusRequest } from '../../lib/x509/ocsp-request.ts';
+import type { ExtensionToWrite } from '../../lib/x509/standard-extensions.ts';
+import { developmentCertificate } from '../development-certificate.ts';
+import { seededBytes, type SeededKey, seededKey } from '../seeded-keys.ts';
 
 /** A certificate whose issuer answers questions about its revocation. */
 export interface IssuedCertificate extends StatusRequest {

@@ -1,9 +1,9 @@
 import { createHash, sign } from 'node:crypto';
-import { hex } from '../../lib/encoding/hex.js';
-import { parseXml, type XmlElement } from '../../lib/encoding/xml.js';
-import { canonicalXml } from '../../lib/encoding/xml-canonical.js';
-import type { DevelopmentChain } from './gpu-pki.js';
-import { developmentMeasurement } from './gpu-report.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { parseXml, type XmlElement } from '../../lib/encoding/xml.ts';
+import { canonicalXml } from '../../lib/encoding/xml-canonical.ts';
+import type { DevelopmentChain } from './gpu-pki.ts';
+import { developmentMeasurement } from './gpu-report.ts';
 
 const SIGNATURE = 'http://www.w3.org/2000/09/xmldsig#';
 const CANONICAL = 'http://www.w3.org/2006/12/xml-c14n11';

@@ -1,7 +1,7 @@
 import { createHash, sign } from 'node:crypto';
-import { FIELD } from '../../attestation/gpu/report-fields.js';
-import { littleEndian } from '../../attestation/launch/little-endian.js';
-import type { SeededKey } from '../seeded-keys.js';
+import { FIELD } from '../../attestation/gpu/report-fields.ts';
+import { littleEndian } from '../../attestation/launch/little-endian.ts';
+import type { SeededKey } from '../seeded-keys.ts';
 
 export const DEVELOPMENT_DRIVER = '550.90.07';
 export const DEVELOPMENT_VBIOS = '96.00.9F.00.01';

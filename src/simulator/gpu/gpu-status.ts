@@ -7,11 +7,11 @@ import {
   sequence,
   bitString,
   tlv,
-} from '../../lib/encoding/der-write.js';
-import { TAG } from '../../lib/encoding/der.js';
-import { certificateId } from '../../lib/x509/ocsp-request.js';
-import { PKIX_OID, SIGNATURE_OID } from '../../lib/x509/oids.js';
-import type { IssuedCertificate } from './gpu-pki.js';
+} from '../../lib/encoding/der-write.ts';
+import { TAG } from '../../lib/encoding/der.ts';
+import { certificateId } from '../../lib/x509/ocsp-request.ts';
+import { PKIX_OID, SIGNATURE_OID } from '../../lib/x509/oids.ts';
+import type { IssuedCertificate } from './gpu-pki.ts';
 
 export type DevelopmentStatus = 'good' | 'on-hold' | 'revoked' | 'unknown';
 

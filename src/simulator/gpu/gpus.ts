@@ -1,29 +1,29 @@
 import { randomBytes } from 'node:crypto';
-import type { GpuReading, GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { bootRecordEvidence } from '../../attestation/gpu/boot-record.js';
-import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
-import { certificateQuestions, GpuMemory, ReferenceQuestion } from '../../attestation/gpu/questions.js';
-import { recordedGpuAnswer } from '../../attestation/gpu/recorded-answers.js';
-import type { RecordedAnswer } from '../../attestation/recording.js';
-import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
-import { encodeBundle, nvidiaEvidence } from '../../attester/gpu/nvidia-bundle.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { ocspRequest } from '../../lib/x509/ocsp-request.js';
-import { certificatePem } from '../../lib/x509/pem.js';
+import type { GpuReading, GpuSource } from '../../attestation/evidence/gpu-source.ts';
+import { bootRecordEvidence } from '../../attestation/gpu/boot-record.ts';
+import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.ts';
+import { certificateQuestions, GpuMemory, ReferenceQuestion } from '../../attestation/gpu/questions.ts';
+import { recordedGpuAnswer } from '../../attestation/gpu/recorded-answers.ts';
+import type { RecordedAnswer } from '../../attestation/recording.ts';
+import type { GpuRoots } from '../../attestation/roots/nvidia-roots.ts';
+import { encodeBundle, nvidiaEvidence } from '../../attester/gpu/nvidia-bundle.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { parseCertificate } from '../../lib/x509/certificate.ts';
+import { ocspRequest } from '../../lib/x509/ocsp-request.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
 import {
   type DevelopmentChain,
   developmentFwid,
   developmentGpuChain,
   developmentGpuRoots,
   developmentReferenceChain,
-} from './gpu-pki.js';
-import { signReference } from './gpu-reference.js';
-import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS, signGpuReport } from './gpu-report.js';
-import { type DevelopmentStatus, signStatus } from './gpu-status.js';
-import { seededBytes } from '../seeded-keys.js';
+} from './gpu-pki.ts';
+import { signReference } from './gpu-reference.ts';
+import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS, signGpuReport } from './gpu-report.ts';
+import { type DevelopmentStatus, signStatus } from './gpu-status.ts';
+import { seededBytes } from '../seeded-keys.ts';
 
 /** Reference measurements by their id. */
 const LISTED: Readonly<Record<string, { readonly version: string; readonly indices: readonly number[] }>> = {

@@ -1,7 +1,7 @@
 import type { KeyObject } from 'node:crypto';
-import type { EvidenceOptions, NsmRequest } from '../../attestation/evidence/evidence-source.js';
-import { type NitroPlatform, type NsmDocument, PCR_MAP_NAMES } from '../../attestation/nitro/document.js';
-import { checkNsmRequest } from '../../attester/nsm-message.js';
+import type { EvidenceOptions, NsmRequest } from '../../attestation/evidence/evidence-source.ts';
+import { type NitroPlatform, type NsmDocument, PCR_MAP_NAMES } from '../../attestation/nitro/document.ts';
+import { checkNsmRequest } from '../../attester/nsm-message.ts';
 import {
   cborArray,
   cborBytes,
@@ -10,9 +10,9 @@ import {
   cborNull,
   cborText,
   cborUint,
-} from '../../lib/encoding/cbor-write.js';
-import { es384 } from '../es384.js';
-import { createDevelopmentNitroPki } from './nitro-pki.js';
+} from '../../lib/encoding/cbor-write.ts';
+import { es384 } from '../es384.ts';
+import { createDevelopmentNitroPki } from './nitro-pki.ts';
 
 /** Protected header {1: -35}: ES384 (RFC 9053 section 2.1). */
 const PROTECTED = cborMap([[cborUint(1), cborNegative(-35)]]);

@@ -1,5 +1,5 @@
-import { developmentCertificate } from '../development-certificate.js';
-import { seededKey, type SeededKey } from '../seeded-keys.js';
+import { developmentCertificate } from '../development-certificate.ts';
+import { seededKey, type SeededKey } from '../seeded-keys.ts';
 
 /** Stand-ins for the certificates AWS issues for one enclave; P-384. */
 export interface DevelopmentNitroPki {

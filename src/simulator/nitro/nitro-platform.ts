@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { sha384 } from '../../attestation/launch/sha384.js';
-import { attestationOf } from '../../attester/device-source.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { createDevelopmentNsm, type DevelopmentNsmOptions } from './development-nsm.js';
-import { seededBytes } from '../seeded-keys.js';
-import { appIdEvents } from '../../attester/nsm-device.js';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { sha384 } from '../../attestation/launch/sha384.ts';
+import { attestationOf } from '../../attester/device-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { createDevelopmentNsm, type DevelopmentNsmOptions } from './development-nsm.ts';
+import { seededBytes } from '../seeded-keys.ts';
+import { appIdEvents } from '../../attester/nsm-device.ts';
 
 export interface DevelopmentNitroOptions extends Pick<
   DevelopmentNsmOptions,

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import { bootPcrDigest } from '../../attestation/nitro/tpm-pcrs.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { published, type PublishedDocument, record } from '../os-image.js';
+import { bootPcrDigest } from '../../attestation/nitro/tpm-pcrs.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { published, type PublishedDocument, record } from '../os-image.ts';
 
 /** The members of a VM configuration that name an OS image for EC2 (notes/attestation.md section 5.4). */
 export type AwsImageConfig = {

@@ -1,12 +1,12 @@
-import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { EVENT_PCR } from '../../attestation/nitro/tpm-pcrs.js';
-import { attestationOf } from '../../attester/device-source.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { createDevelopmentNsm } from './development-nsm.js';
-import { bootedNitroTpmPcrs } from './nitro-tpm-image.js';
-import { seededBytes } from '../seeded-keys.js';
-import { checkRequest, type DevelopmentTdxOptions, firstEvents, vmConfigOf } from '../tdx/tdx-platform.js';
+import { replayRuntimeEvents } from '../../attestation/event-log/replay.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { EVENT_PCR } from '../../attestation/nitro/tpm-pcrs.ts';
+import { attestationOf } from '../../attester/device-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { createDevelopmentNsm } from './development-nsm.ts';
+import { bootedNitroTpmPcrs } from './nitro-tpm-image.ts';
+import { seededBytes } from '../seeded-keys.ts';
+import { checkRequest, type DevelopmentTdxOptions, firstEvents, vmConfigOf } from '../tdx/tdx-platform.ts';
 
 export type DevelopmentNitroTpmOptions = Pick<
   DevelopmentTdxOptions,

@@ -1,9 +1,9 @@
-import { TABLE_GUID } from '../../attestation/sev-snp/certificate-table.js';
-import { hardwareId } from '../../attestation/sev-snp/product.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import { SNP_LEVELS } from './snp-machine.js';
-import type { DevelopmentSnpPki } from './snp-pki.js';
+import { TABLE_GUID } from '../../attestation/sev-snp/certificate-table.ts';
+import { hardwareId } from '../../attestation/sev-snp/product.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import { SNP_LEVELS } from './snp-machine.ts';
+import type { DevelopmentSnpPki } from './snp-pki.ts';
 
 /**
  * Forms of the certificates beside a report (notes/attestation.md section 5.6): `none` (verifiers ask the key service),

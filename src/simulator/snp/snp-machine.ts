@@ -1,8 +1,8 @@
-import { sha384 } from '../../attestation/launch/sha384.js';
-import { cpuidText, levelsOf } from '../../attestation/sev-snp/firmware.js';
-import { SNP_PRODUCTS, type SnpProduct, type SnpTcb } from '../../attestation/sev-snp/product.js';
-import type { SnpTcbRequirement } from '../../attestation/sev-snp/tcb-requirements.js';
-import { seededBytes } from '../seeded-keys.js';
+import { sha384 } from '../../attestation/launch/sha384.ts';
+import { cpuidText, levelsOf } from '../../attestation/sev-snp/firmware.ts';
+import { SNP_PRODUCTS, type SnpProduct, type SnpTcb } from '../../attestation/sev-snp/product.ts';
+import type { SnpTcbRequirement } from '../../attestation/sev-snp/tcb-requirements.ts';
+import { seededBytes } from '../seeded-keys.ts';
 
 /** Family, model and stepping of one processor per product line. */
 export const PROCESSORS: Readonly<Record<SnpProduct, readonly [number, number, number]>> = {

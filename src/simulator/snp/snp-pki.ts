@@ -1,15 +1,15 @@
-import { hardwareId, type SnpProduct } from '../../attestation/sev-snp/product.js';
-import type { Endorsement } from '../../attestation/sev-snp/certificates.js';
-import { integer, tlv } from '../../lib/encoding/der-write.js';
-import { crlDistributionPoint, type ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
+import { hardwareId, type SnpProduct } from '../../attestation/sev-snp/product.ts';
+import type { Endorsement } from '../../attestation/sev-snp/certificates.ts';
+import { integer, tlv } from '../../lib/encoding/der-write.ts';
+import { crlDistributionPoint, type ExtensionToWrite } from '../../lib/x509/standard-extensions.ts';
 import {
   type CrlWindow,
   developmentCertificate,
   type DevelopmentAuthority,
   developmentCrl,
-} from '../development-certificate.js';
-import { seededKey, type SeededKey } from '../seeded-keys.js';
-import { developmentChipId, SNP_LEVELS } from './snp-machine.js';
+} from '../development-certificate.ts';
+import { seededKey, type SeededKey } from '../seeded-keys.ts';
+import { developmentChipId, SNP_LEVELS } from './snp-machine.ts';
 
 /** Stand-ins for the certificates and keys AMD holds for one machine. All are P-384; AMD's own authorities use RSA. */
 export interface DevelopmentSnpPki {

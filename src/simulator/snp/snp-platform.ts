@@ -1,17 +1,17 @@
-import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
-import { snpLaunchDigest } from '../../attestation/launch/snp-digest.js';
-import { parseSnpMeasurement } from '../../attestation/launch/snp-document.js';
-import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.js';
-import type { SnpReportVersion } from '../../attestation/sev-snp/report.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { attestationOf } from '../../attester/device-source.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { DevelopmentApp } from '../boot-events.js';
-import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.js';
-import { snpLaunchDigest as undescribedDigest } from './snp-machine.js';
-import { createDevelopmentSnpPki, type DevelopmentSnpPki, type SnpPkiOptions } from './snp-pki.js';
-import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
-import { checkRequest, type DevelopmentTdxOptions, vmConfigOf } from '../tdx/tdx-platform.js';
+import { vmConfigFields } from '../../attestation/evidence/vm-config.ts';
+import { snpLaunchDigest } from '../../attestation/launch/snp-digest.ts';
+import { parseSnpMeasurement } from '../../attestation/launch/snp-document.ts';
+import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.ts';
+import type { SnpReportVersion } from '../../attestation/sev-snp/report.ts';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { attestationOf } from '../../attester/device-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import type { DevelopmentApp } from '../boot-events.ts';
+import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.ts';
+import { snpLaunchDigest as undescribedDigest } from './snp-machine.ts';
+import { createDevelopmentSnpPki, type DevelopmentSnpPki, type SnpPkiOptions } from './snp-pki.ts';
+import { DEFAULT_POLICY, signSnpReport } from './snp-report.ts';
+import { checkRequest, type DevelopmentTdxOptions, vmConfigOf } from '../tdx/tdx-platform.ts';
 
 export interface DevelopmentSnpOptions extends SnpPkiOptions, Pick<DevelopmentTdxOptions, 'seed' | 'vmConfig'> {
   /** The application the host launches the guest for. The report is bound to it; nothing is measured later. */

@@ -1,7 +1,7 @@
-import { SNP_REPORT_LENGTH, type SnpReport } from '../../attestation/sev-snp/report.js';
-import { es384 } from '../es384.js';
-import { PROCESSORS, tcbVersion } from './snp-machine.js';
-import type { DevelopmentSnpPki } from './snp-pki.js';
+import { SNP_REPORT_LENGTH, type SnpReport } from '../../attestation/sev-snp/report.ts';
+import { es384 } from '../es384.ts';
+import { PROCESSORS, tcbVersion } from './snp-machine.ts';
+import type { DevelopmentSnpPki } from './snp-pki.ts';
 
 /** The guest's part of a report. */
 export type SnpReportContent = Pick<SnpReport, 'version' | 'policy' | 'reportData' | 'measurement' | 'hostData'>;

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
-import { replayRtmr } from '../../attestation/event-log/replay.js';
-import type { TdxEvent } from '../../attestation/evidence/attestation.js';
-import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../attestation/launch/acpi/tables.js';
-import { tdxImageOf } from '../../attestation/launch/tdx-document.js';
-import { bootDigests, tdxMachineOf } from '../../attestation/launch/tdx-registers.js';
-import { hex } from '../../lib/encoding/hex.js';
+import { replayRtmr } from '../../attestation/event-log/replay.ts';
+import type { TdxEvent } from '../../attestation/evidence/attestation.ts';
+import { vmConfigFields } from '../../attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../attestation/launch/acpi/tables.ts';
+import { tdxImageOf } from '../../attestation/launch/tdx-document.ts';
+import { bootDigests, tdxMachineOf } from '../../attestation/launch/tdx-registers.ts';
+import { hex } from '../../lib/encoding/hex.ts';
 
 const sha384 = (bytes: Uint8Array | string): Uint8Array => new Uint8Array(createHash('sha384').update(bytes).digest());
 

@@ -1,9 +1,9 @@
-import type { CollateralGetter, QuoteCollateral } from '../../attestation/collateral.js';
-import type { TcbStatus } from '../../attestation/dcap/tcb-status.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
-import { type DevelopmentTdxPki, pckCrl, type RevocableCertificate, rootCaCrl } from './tdx-pki.js';
+import type { CollateralGetter, QuoteCollateral } from '../../attestation/collateral.ts';
+import type { TcbStatus } from '../../attestation/dcap/tcb-status.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { DEVELOPMENT_MACHINE } from './tdx-machine.ts';
+import { type DevelopmentTdxPki, pckCrl, type RevocableCertificate, rootCaCrl } from './tdx-pki.ts';
 
 /** The development collateral's statements about the machine; settable, to try out policies and refusals. */
 export interface TcbVerdict {

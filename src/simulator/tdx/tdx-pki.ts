@@ -1,16 +1,16 @@
-import { PCK_EXTENSION_OID } from '../../attestation/tdx/pck-extension.js';
-import { integer, octetString, oid, sequence, tlv } from '../../lib/encoding/der-write.js';
-import { TAG } from '../../lib/encoding/der.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import type { ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
+import { PCK_EXTENSION_OID } from '../../attestation/tdx/pck-extension.ts';
+import { integer, octetString, oid, sequence, tlv } from '../../lib/encoding/der-write.ts';
+import { TAG } from '../../lib/encoding/der.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import type { ExtensionToWrite } from '../../lib/x509/standard-extensions.ts';
 import {
   type CrlWindow,
   type DevelopmentAuthority,
   developmentCertificate,
   developmentCrl,
-} from '../development-certificate.js';
-import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.js';
-import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
+} from '../development-certificate.ts';
+import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.ts';
+import { DEVELOPMENT_MACHINE } from './tdx-machine.ts';
 
 /** Stand-ins for the certificates and keys Intel holds for one machine. PEM chains end with the root. */
 export interface DevelopmentTdxPki {

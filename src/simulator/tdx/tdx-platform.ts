@@ -1,13 +1,13 @@
-import type { CollateralGetter } from '../../attestation/collateral.js';
-import type { Attestation, RuntimeEvent } from '../../attestation/evidence/attestation.js';
-import type { EvidenceOptions, EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { attestationOf } from '../../attester/device-source.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { bootEvents, type DevelopmentApp } from '../boot-events.js';
-import { createDevelopmentCollateralGetter, type TcbVerdict } from './tdx-collateral.js';
-import { createDevelopmentTdxPki, type DevelopmentTdxPki } from './tdx-pki.js';
-import { createDevelopmentQuoter, type TdxQuoteFormat } from './tdx-quote.js';
-import { DevelopmentTrustDomain, type TrustDomainOptions } from './trust-domain.js';
+import type { CollateralGetter } from '../../attestation/collateral.ts';
+import type { Attestation, RuntimeEvent } from '../../attestation/evidence/attestation.ts';
+import type { EvidenceOptions, EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
+import { attestationOf } from '../../attester/device-source.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { bootEvents, type DevelopmentApp } from '../boot-events.ts';
+import { createDevelopmentCollateralGetter, type TcbVerdict } from './tdx-collateral.ts';
+import { createDevelopmentTdxPki, type DevelopmentTdxPki } from './tdx-pki.ts';
+import { createDevelopmentQuoter, type TdxQuoteFormat } from './tdx-quote.ts';
+import { DevelopmentTrustDomain, type TrustDomainOptions } from './trust-domain.ts';
 
 export interface DevelopmentTdxOptions extends TrustDomainOptions {
   /** 32 bytes. */

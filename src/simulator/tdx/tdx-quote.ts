@@ -1,9 +1,9 @@
 import { createHash, sign } from 'node:crypto';
-import { littleEndian } from '../../attestation/launch/little-endian.js';
-import type { TdReport } from '../../attestation/tdx/quote.js';
-import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.js';
-import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
-import type { DevelopmentTdxPki } from './tdx-pki.js';
+import { littleEndian } from '../../attestation/launch/little-endian.ts';
+import type { TdReport } from '../../attestation/tdx/quote.ts';
+import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.ts';
+import { DEVELOPMENT_MACHINE } from './tdx-machine.ts';
+import type { DevelopmentTdxPki } from './tdx-pki.ts';
 
 /** The quote's statements about the trust domain. Measurements are 48 bytes each. */
 export type TdMeasurements = Pick<

@@ -1,8 +1,8 @@
-import { asTdxEvent } from '../../attestation/event-log/runtime-event.js';
-import type { RuntimeEvent, TdxEvent } from '../../attestation/evidence/attestation.js';
-import { sha384 } from '../../attestation/launch/sha384.js';
-import { developmentBoot } from './tdx-boot-log.js';
-import { DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM, type DevelopmentQuoter } from './tdx-quote.js';
+import { asTdxEvent } from '../../attestation/event-log/runtime-event.ts';
+import type { RuntimeEvent, TdxEvent } from '../../attestation/evidence/attestation.ts';
+import { sha384 } from '../../attestation/launch/sha384.ts';
+import { developmentBoot } from './tdx-boot-log.ts';
+import { DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM, type DevelopmentQuoter } from './tdx-quote.ts';
 
 export interface TrustDomainOptions {
   /** OS image hash, 32 bytes; determines the boot measurements. */

@@ -1,19 +1,19 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { DEVELOPMENT_VTPM_CA, GCE_INSTANCE_INFO_OID } from '../../attestation/tpm/gcp-project.js';
-import { boolean, contextConstructed, integer, sequence, utf8String } from '../../lib/encoding/der-write.js';
+import { DEVELOPMENT_VTPM_CA, GCE_INSTANCE_INFO_OID } from '../../attestation/tpm/gcp-project.ts';
+import { boolean, contextConstructed, integer, sequence, utf8String } from '../../lib/encoding/der-write.ts';
 import {
   caIssuers,
   crlDistributionPoint,
   extendedKeyUsage,
   type ExtensionToWrite,
-} from '../../lib/x509/standard-extensions.js';
+} from '../../lib/x509/standard-extensions.ts';
 import {
   type CrlWindow,
   type DevelopmentAuthority,
   developmentCertificate,
   developmentCrl,
-} from '../development-certificate.js';
-import { type SeededKey, seededKey } from '../seeded-keys.js';
+} from '../development-certificate.ts';
+import { type SeededKey, seededKey } from '../seeded-keys.ts';
 
 /** A TPM key that signs quotes. */
 type AttestationKey = Pick<SeededKey, 'privateKey' | 'spki'>;

@@ -1,9 +1,9 @@
 import { type KeyObject, sign } from 'node:crypto';
-import type { TpmQuote } from '../../attestation/evidence/attestation.js';
-import { sha256Selection, tpmSized, tpmU16 } from '../../attester/tpm/marshal.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { uint32, uint64 } from '../../lib/encoding/bytes.js';
-import type { DevelopmentTpmPki } from './tpm-pki.js';
+import type { TpmQuote } from '../../attestation/evidence/attestation.ts';
+import { sha256Selection, tpmSized, tpmU16 } from '../../attester/tpm/marshal.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { uint32, uint64 } from '../../lib/encoding/bytes.ts';
+import type { DevelopmentTpmPki } from './tpm-pki.ts';
 
 /** Content of a vTPM quote (notes/attestation.md section 8). */
 export interface TpmState extends Pick<TpmQuote, 'pcrValues' | 'eventLog'> {

@@ -1,6 +1,6 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { firstDelivered } from './collateral-source.js';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { firstDelivered } from './collateral-source.ts';
 
 /** Milliseconds that a verification waits for a revocation list, which it can do without. */
 const PATIENCE_MS = 3_000;

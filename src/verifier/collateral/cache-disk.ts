@@ -1,7 +1,7 @@
-import { DiskTurns } from '../../lib/files/disk-turns.js';
-import { type CertificateStore, createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from './certificate-store.js';
-import { type CollateralDirectory, createCollateralDirectory } from './collateral-directory.js';
-import { PckDirectory } from './pck-directory.js';
+import { DiskTurns } from '../../lib/files/disk-turns.ts';
+import { type CertificateStore, createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from './certificate-store.ts';
+import { type CollateralDirectory, createCollateralDirectory } from './collateral-directory.ts';
+import { PckDirectory } from './pck-directory.ts';
 
 /** The stores in a service's `collateral_cache_dir`. A disk that hangs makes them fail, as a broken one does. */
 export interface CacheDisk {

@@ -1,8 +1,8 @@
 // Housekeeping of a directory in which a cache keeps one file for each entry.
 import { readdir, stat, unlink, mkdir } from 'node:fs/promises';
 import { join, dirname } from 'node:path';
-import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
-import { unlessAbsent } from '../../lib/files/read-file.js';
+import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.ts';
+import { unlessAbsent } from '../../lib/files/read-file.ts';
 
 /** Milliseconds after which a temporary file counts as left by a crashed process. */
 const ABANDONED_MS = 600_000;

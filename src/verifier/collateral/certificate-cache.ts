@@ -3,21 +3,21 @@ import {
   type CertificateSourceKind,
   isOfKeyService,
   isRevocationList,
-} from '../../attestation/certificate-fetcher.js';
-import { isListed } from '../../attestation/host-list.js';
-import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { HttpClient } from '../../http/client/client.js';
-import { addressOf } from '../../http/client/failures.js';
-import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
-import { fromAnyKeyService, OptionalLookups } from './amd-lookups.js';
-import { CertificateClient, type CertificateClientOptions } from './certificate-client.js';
-import { CertificateMetrics } from './certificate-metrics.js';
-import { type CertificateStore, cacheKeyOf } from './certificate-store.js';
-import { validityOf } from './certificate-validity.js';
-import { type CachedResponse, StoredResponses } from './stored-responses.js';
-import type { NewestLists } from './newest-lists.js';
+} from '../../attestation/certificate-fetcher.ts';
+import { isListed } from '../../attestation/host-list.ts';
+import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { HttpClient } from '../../http/client/client.ts';
+import { addressOf } from '../../http/client/failures.ts';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.ts';
+import { fromAnyKeyService, OptionalLookups } from './amd-lookups.ts';
+import { CertificateClient, type CertificateClientOptions } from './certificate-client.ts';
+import { CertificateMetrics } from './certificate-metrics.ts';
+import { type CertificateStore, cacheKeyOf } from './certificate-store.ts';
+import { validityOf } from './certificate-validity.ts';
+import { type CachedResponse, StoredResponses } from './stored-responses.ts';
+import type { NewestLists } from './newest-lists.ts';
 
 /** Responses kept. The machines of one site need a handful, and one more for each AMD chip. */
 const KEPT = { capacity: 256, maxKeyLength: 2_200 };

@@ -1,13 +1,13 @@
-import { type CertificateSourceKind, MAX_PUBLISHED_BYTES } from '../../attestation/certificate-fetcher.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { BodyTooLarge } from '../../http/client/bounded-body.js';
-import { Circuit } from './circuit.js';
-import type { HttpClient } from '../../http/client/client.js';
-import { addressOf, UnwantedStatus } from '../../http/client/failures.js';
-import type { Timing } from '../../lib/async/timing.js';
-import type { CertificateMetrics } from './certificate-metrics.js';
-import { LookupShares } from './lookup-shares.js';
+import { type CertificateSourceKind, MAX_PUBLISHED_BYTES } from '../../attestation/certificate-fetcher.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { BodyTooLarge } from '../../http/client/bounded-body.ts';
+import { Circuit } from './circuit.ts';
+import type { HttpClient } from '../../http/client/client.ts';
+import { addressOf, UnwantedStatus } from '../../http/client/failures.ts';
+import type { Timing } from '../../lib/async/timing.ts';
+import type { CertificateMetrics } from './certificate-metrics.ts';
+import { LookupShares } from './lookup-shares.ts';
 
 const HOSTS = { capacity: 64, maxKeyLength: 300 };
 

@@ -1,7 +1,7 @@
-import { CERTIFICATE_SOURCE_KINDS, type CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
-import type { CollateralCode } from '../../lib/errors/collateral-error.js';
-import { Counter } from '../../lib/metrics/counter.js';
-import type { Metric } from '../../lib/metrics/metric.js';
+import { CERTIFICATE_SOURCE_KINDS, type CertificateSourceKind } from '../../attestation/certificate-fetcher.ts';
+import type { CollateralCode } from '../../lib/errors/collateral-error.ts';
+import { Counter } from '../../lib/metrics/counter.ts';
+import type { Metric } from '../../lib/metrics/metric.ts';
 
 type OfKind = { readonly kind: CertificateSourceKind };
 

@@ -3,10 +3,10 @@ import {
   CERTIFICATE_SOURCE_KINDS,
   type CertificateSourceKind,
   isOfKeyService,
-} from '../../attestation/certificate-fetcher.js';
-import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '../../attestation/recording.js';
-import { fileVersion, readFileBounded } from '../../lib/files/bounded-file.js';
-import { writeCacheFile } from './cache-files.js';
+} from '../../attestation/certificate-fetcher.ts';
+import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '../../attestation/recording.ts';
+import { fileVersion, readFileBounded } from '../../lib/files/bounded-file.ts';
+import { writeCacheFile } from './cache-files.ts';
 
 export interface StoredResponse {
   readonly url: string;

@@ -1,10 +1,10 @@
-import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { addressOf } from '../../http/client/failures.js';
+import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { parseCrl } from '../../lib/x509/crl.ts';
+import { parsePemChain } from '../../lib/x509/pem.ts';
+import { addressOf } from '../../http/client/failures.ts';
 
 const MAX_CHAIN = 8;
 

@@ -1,6 +1,6 @@
-import { NoResponse } from '../../http/client/failures.js';
-import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
-import type { Timing } from '../../lib/async/timing.js';
+import { NoResponse } from '../../http/client/failures.ts';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.ts';
+import type { Timing } from '../../lib/async/timing.ts';
 
 /** Consecutive calls without a response after which an address is no longer called. */
 const FAILURES = 2;

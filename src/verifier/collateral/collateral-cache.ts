@@ -4,15 +4,15 @@ import {
   collateralRequestFromKey,
   type CollateralRequest,
   type QuoteCollateral,
-} from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
-import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
-import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { type CollateralSource, refusedIn } from './collateral-source.js';
-import { type Merging, withNewerParts, withoutOlderParts } from './newest-parts.js';
-import { StoredCollateral, type StoredCollateralOptions } from './stored-collateral.js';
-import type { StoredRevocations } from './stored-revocations.js';
+} from '../../attestation/collateral.ts';
+import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.ts';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.ts';
+import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { type CollateralSource, refusedIn } from './collateral-source.ts';
+import { type Merging, withNewerParts, withoutOlderParts } from './newest-parts.ts';
+import { StoredCollateral, type StoredCollateralOptions } from './stored-collateral.ts';
+import type { StoredRevocations } from './stored-revocations.ts';
 
 /** Kinds of platform kept. Anybody who has a genuine quote can add one. */
 const KEPT = { capacity: 64, maxKeyLength: 64 };

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
-import { collateralRequestFromKey, type QuoteCollateral, sharedCollateral } from '../../attestation/collateral.js';
-import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import type { StepObserver } from '../../lib/files/durable-files.js';
-import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.js';
+import { collateralRequestFromKey, type QuoteCollateral, sharedCollateral } from '../../attestation/collateral.ts';
+import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.ts';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import type { StepObserver } from '../../lib/files/durable-files.ts';
+import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.ts';
 
 /** Files kept; the oldest are removed first. */
 const MAX_FILES = 64;

@@ -1,7 +1,7 @@
-import type { CollateralError } from '../../lib/errors/collateral-error.js';
-import { Counter } from '../../lib/metrics/counter.js';
-import { gauge, type Metric } from '../../lib/metrics/metric.js';
-import type { CacheState } from './collateral-cache.js';
+import type { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { Counter } from '../../lib/metrics/counter.ts';
+import { gauge, type Metric } from '../../lib/metrics/metric.ts';
+import type { CacheState } from './collateral-cache.ts';
 
 /** Metrics of collateral: results of each address, and the age of the cached collateral. */
 export class CollateralMetrics {

@@ -1,7 +1,7 @@
-import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { acceptCollateral, type AcceptedCollateral, statedDate } from '../../attestation/dcap/accept-collateral.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../../attestation/collateral.ts';
+import { acceptCollateral, type AcceptedCollateral, statedDate } from '../../attestation/dcap/accept-collateral.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** Delivers only collateral that was accepted. */
 export interface CollateralSource {

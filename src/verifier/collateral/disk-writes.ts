@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
 
 /** Milliseconds between attempts while a write fails. */
 const RETRY_MS = 30_000;

@@ -4,9 +4,9 @@ import {
   parseRecording,
   type RecordedAnswer,
   recordingJson,
-} from '../../attestation/recording.js';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { writeCacheFile } from './cache-files.js';
+} from '../../attestation/recording.ts';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import { writeCacheFile } from './cache-files.ts';
 
 /** Recording in a cache directory with NVIDIA's responses about GPUs. Whoever reads it must verify it. */
 export const GPUS_FILE = 'gpus.json';

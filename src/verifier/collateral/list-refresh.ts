@@ -1,9 +1,9 @@
-import { isRevocationList } from '../../attestation/certificate-fetcher.js';
-import { type EndingKind, stateOf } from '../../lib/x509/ending.js';
-import type { CertificateCache } from './certificate-cache.js';
-import { cacheKeyOf } from './certificate-store.js';
-import type { NewestLists } from './newest-lists.js';
-import { publishedEnding } from './published-endings.js';
+import { isRevocationList } from '../../attestation/certificate-fetcher.ts';
+import { type EndingKind, stateOf } from '../../lib/x509/ending.ts';
+import type { CertificateCache } from './certificate-cache.ts';
+import { cacheKeyOf } from './certificate-store.ts';
+import type { NewestLists } from './newest-lists.ts';
+import { publishedEnding } from './published-endings.ts';
 
 /** Seconds between two rounds. A list that ends soon is asked for in each, any other only after `SELDOM_SECONDS`. */
 const ROUND_SECONDS = 60;

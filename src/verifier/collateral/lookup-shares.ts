@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { Shares } from '../../http/caller/shares.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { Shares } from '../../http/caller/shares.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
 
 /** Lookups in progress at the same time. */
 const UNDER_WAY = 32;

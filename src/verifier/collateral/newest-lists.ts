@@ -1,13 +1,13 @@
-import { isRevocationList } from '../../attestation/certificate-fetcher.js';
-import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.js';
-import type { TrustRoots } from '../../attestation/trust-roots.js';
-import { unlessRefused } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { cacheKeyOf, type StoredResponse } from './certificate-store.js';
-import { validityOf } from './certificate-validity.js';
-import type { CachedResponse } from './stored-responses.js';
+import { isRevocationList } from '../../attestation/certificate-fetcher.ts';
+import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.ts';
+import type { TrustRoots } from '../../attestation/trust-roots.ts';
+import { unlessRefused } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { parseCrl } from '../../lib/x509/crl.ts';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.ts';
+import { cacheKeyOf, type StoredResponse } from './certificate-store.ts';
+import { validityOf } from './certificate-validity.ts';
+import type { CachedResponse } from './stored-responses.ts';
 
 /** Lists whose URL a certificate names. Anybody can publish copies of them, so none takes the place of another. */
 const MAX_LISTS = 256;

@@ -1,9 +1,9 @@
 // Intel signs the four parts of collateral separately, and a PCCS renews them separately. So a part that lags, has
 // expired or is forged must not keep out a revocation in another.
-import { type QuoteCollateral, sameCollateral } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, olderParts, partsOf } from '../../attestation/dcap/accept-collateral.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type QuoteCollateral, sameCollateral } from '../../attestation/collateral.ts';
+import { type AcceptedCollateral, olderParts, partsOf } from '../../attestation/dcap/accept-collateral.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** The lists come first, so that no document of a signer that they revoke is taken. */
 const PARTS = [

@@ -1,10 +1,10 @@
-import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
-import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
-import { recordedKindOf } from '../../attestation/recorded-kind.js';
-import type { RecordedAnswer } from '../../attestation/recording.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
+import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.ts';
+import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.ts';
+import { recordedKindOf } from '../../attestation/recorded-kind.ts';
+import type { RecordedAnswer } from '../../attestation/recording.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { DstackError, orNull } from '../../lib/errors/base.ts';
 
 /** As many as `KeptGpuAnswers` keeps. */
 const KEPT = { capacity: 1024, maxKeyLength: 128 };

@@ -1,17 +1,17 @@
-import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs.js';
-import { pccsPin } from '../../attestation/dcap/pccs-pin.js';
-import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { BodyTooLarge } from '../../http/client/bounded-body.js';
-import type { HttpClient, HttpRequest, HttpResponse } from '../../http/client/client.js';
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.ts';
+import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs.ts';
+import { pccsPin } from '../../attestation/dcap/pccs-pin.ts';
+import { isSuccess } from '../../attestation/dcap/pccs-answers.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { BodyTooLarge } from '../../http/client/bounded-body.ts';
+import type { HttpClient, HttpRequest, HttpResponse } from '../../http/client/client.ts';
 import {
   NoResponse,
   addressOf,
   isCertificateRefused,
   networkError,
   UnwantedStatus,
-} from '../../http/client/failures.js';
+} from '../../http/client/failures.ts';
 
 /** Bytes of one response; the largest list of PCK certificates Intel ever revoked takes some hundred KiB. */
 const MAX_BODY_BYTES = 8 * 1024 * 1024;

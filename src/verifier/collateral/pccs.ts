@@ -1,13 +1,13 @@
-import type { CollateralRequest } from '../../attestation/collateral.js';
-import type { AcceptedCollateral } from '../../attestation/dcap/accept-collateral.js';
-import { type CollateralCode, CollateralError } from '../../lib/errors/collateral-error.js';
-import { Circuit } from './circuit.js';
-import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
-import { HttpClient } from '../../http/client/client.js';
-import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
-import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
-import { askPccs } from './pccs-endpoint.js';
-import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
+import type { CollateralRequest } from '../../attestation/collateral.ts';
+import type { AcceptedCollateral } from '../../attestation/dcap/accept-collateral.ts';
+import { type CollateralCode, CollateralError } from '../../lib/errors/collateral-error.ts';
+import { Circuit } from './circuit.ts';
+import type { AcceptCollateral, CollateralSource } from './collateral-source.ts';
+import { HttpClient } from '../../http/client/client.ts';
+import { NoResponse, UnwantedStatus } from '../../http/client/failures.ts';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.ts';
+import { askPccs } from './pccs-endpoint.ts';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.ts';
 
 const DEFAULT_REQUEST_MS = 10_000;
 /** Times every address is tried for one call. */

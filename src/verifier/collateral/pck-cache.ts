@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
-import type { PckChainRequest } from '../../attestation/collateral.js';
-import { CHAINS_BY_REPORT, isChainOf, signedReportKey } from '../../attestation/dcap/missing-chain.js';
-import { pckTarget } from '../../attestation/dcap/pck-answers.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { DiskWrites } from './disk-writes.js';
-import { LookupShares } from './lookup-shares.js';
-import type { PckDirectory } from './pck-directory.js';
-import type { AcceptPckChain, PckSource } from './pck-source.js';
+import type { PckChainRequest } from '../../attestation/collateral.ts';
+import { CHAINS_BY_REPORT, isChainOf, signedReportKey } from '../../attestation/dcap/missing-chain.ts';
+import { pckTarget } from '../../attestation/dcap/pck-answers.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { DiskWrites } from './disk-writes.ts';
+import { LookupShares } from './lookup-shares.ts';
+import type { PckDirectory } from './pck-directory.ts';
+import type { AcceptPckChain, PckSource } from './pck-source.ts';
 
 /** Failed requests that are remembered, by their digest. */
 const FAILED = { capacity: 1024, maxKeyLength: 64 };

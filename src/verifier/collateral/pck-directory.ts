@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { constants, mkdir, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { MAX_CHAIN_LENGTH, MAX_CHAINS_OF_HOST } from '../../attestation/dcap/missing-chain.js';
-import type { HostChain } from '../../attestation/dcap/pck-answers.js';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.js';
+import { MAX_CHAIN_LENGTH, MAX_CHAINS_OF_HOST } from '../../attestation/dcap/missing-chain.ts';
+import type { HostChain } from '../../attestation/dcap/pck-answers.ts';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.ts';
 
 /** Its name inside the cache directory. */
 export const PCK_DIRECTORY = 'pck';

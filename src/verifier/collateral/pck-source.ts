@@ -1,12 +1,12 @@
-import type { PckChainRequest } from '../../attestation/collateral.js';
-import { INSTALL_PROVIDER, isChainOf, MAX_CHAIN_LENGTH } from '../../attestation/dcap/missing-chain.js';
-import { requestPckChain } from '../../attestation/dcap/pck-answers.js';
-import { verifyPckPath } from '../../attestation/dcap/quote-signatures.js';
-import type { HttpClient } from '../../http/client/client.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
-import { firstDelivered } from './collateral-source.js';
-import { pccsGetter } from './pccs-endpoint.js';
+import type { PckChainRequest } from '../../attestation/collateral.ts';
+import { INSTALL_PROVIDER, isChainOf, MAX_CHAIN_LENGTH } from '../../attestation/dcap/missing-chain.ts';
+import { requestPckChain } from '../../attestation/dcap/pck-answers.ts';
+import { verifyPckPath } from '../../attestation/dcap/quote-signatures.ts';
+import type { HttpClient } from '../../http/client/client.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
+import { firstDelivered } from './collateral-source.ts';
+import { pccsGetter } from './pccs-endpoint.ts';
 
 const REQUEST_MS = 10_000;
 

@@ -1,13 +1,13 @@
-import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
-import { addressOf } from '../../http/client/failures.js';
-import { perObject } from '../../lib/async/per-object.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { unlessRefused } from '../../lib/errors/verification-error.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import type { Ending, EndingKind } from '../../lib/x509/ending.js';
-import type { StoredResponse } from './certificate-store.js';
-import { certificateIn } from './certificate-validity.js';
+import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.ts';
+import { addressOf } from '../../http/client/failures.ts';
+import { perObject } from '../../lib/async/per-object.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { unlessRefused } from '../../lib/errors/verification-error.ts';
+import { parseCrl } from '../../lib/x509/crl.ts';
+import type { Ending, EndingKind } from '../../lib/x509/ending.ts';
+import type { StoredResponse } from './certificate-store.ts';
+import { certificateIn } from './certificate-validity.ts';
 
 const KINDS: Readonly<Record<CertificateSourceKind, EndingKind>> = {
   certificate: 'google-ca',

@@ -4,11 +4,11 @@ import { createHash } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { hex } from '../../lib/encoding/hex.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { namesIn, writeCacheFile } from './cache-files.js';
-import type { GenuineList, SignedList } from './revocations.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { readFileBounded } from '../../lib/files/bounded-file.ts';
+import { namesIn, writeCacheFile } from './cache-files.ts';
+import type { GenuineList, SignedList } from './revocations.ts';
 
 /** The issuer, the date of issue, and a digest of the list. */
 const NAME = /^revoked-[0-9a-f]{16}-\d{12}-[0-9a-f]{16}\.json$/;

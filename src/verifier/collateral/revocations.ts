@@ -1,13 +1,13 @@
-import type { CollateralGetter, QuoteCollateral } from '../../attestation/collateral.js';
-import { checkPckCrl, isOlderList } from '../../attestation/dcap/accept-collateral.js';
-import { readChain } from '../../attestation/dcap/signed-document.js';
-import { isSignedByAny } from '../../attestation/chained-certificates.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
-import { unlessRefused } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
-import { certificatePem } from '../../lib/x509/pem.js';
-import type { AcceptCollateral } from './collateral-source.js';
+import type { CollateralGetter, QuoteCollateral } from '../../attestation/collateral.ts';
+import { checkPckCrl, isOlderList } from '../../attestation/dcap/accept-collateral.ts';
+import { readChain } from '../../attestation/dcap/signed-document.ts';
+import { isSignedByAny } from '../../attestation/chained-certificates.ts';
+import { equalBytes } from '../../lib/encoding/bytes.ts';
+import { unlessRefused } from '../../lib/errors/verification-error.ts';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.ts';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.ts';
+import { certificatePem } from '../../lib/x509/pem.ts';
+import type { AcceptCollateral } from './collateral-source.ts';
 
 /** A revocation list with what proves it. */
 export interface SignedList {

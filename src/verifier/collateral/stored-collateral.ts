@@ -1,8 +1,8 @@
-import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
-import type { CollateralDirectory } from './collateral-directory.js';
-import { type AcceptCollateral, refusedIn } from './collateral-source.js';
-import { DiskWrites } from './disk-writes.js';
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.ts';
+import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.ts';
+import type { CollateralDirectory } from './collateral-directory.ts';
+import { type AcceptCollateral, refusedIn } from './collateral-source.ts';
+import { DiskWrites } from './disk-writes.ts';
 
 export interface StoredCollateralOptions {
   /** null: nothing is stored. */

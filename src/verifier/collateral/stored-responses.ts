@@ -1,6 +1,6 @@
-import { type CertificateStore, cacheKeyOf, type StoredResponse } from './certificate-store.js';
-import { type Validity, validityOf } from './certificate-validity.js';
-import { DiskWrites } from './disk-writes.js';
+import { type CertificateStore, cacheKeyOf, type StoredResponse } from './certificate-store.ts';
+import { type Validity, validityOf } from './certificate-validity.ts';
+import { DiskWrites } from './disk-writes.ts';
 
 /** A certificate or revocation list with the validity it states. */
 export interface CachedResponse extends StoredResponse {

@@ -1,9 +1,9 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { DiskTurns } from '../../lib/files/disk-turns.js';
-import { DiskWrites } from './disk-writes.js';
-import { readRevocationFiles, writeRevocationFile } from './revocation-files.js';
-import { type GenuineList, Revocations } from './revocations.js';
-import type { QuoteCollateral } from '../../attestation/collateral.js';
+import { hex } from '../../lib/encoding/hex.ts';
+import { DiskTurns } from '../../lib/files/disk-turns.ts';
+import { DiskWrites } from './disk-writes.ts';
+import { readRevocationFiles, writeRevocationFile } from './revocation-files.ts';
+import { type GenuineList, Revocations } from './revocations.ts';
+import type { QuoteCollateral } from '../../attestation/collateral.ts';
 
 type Warn = (message: string, key: string, error: unknown) => void;
 

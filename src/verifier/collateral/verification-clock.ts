@@ -1,5 +1,5 @@
-import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import type { Log } from '../../lib/log/log.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.ts';
+import type { Log } from '../../lib/log/log.ts';
 
 /** Seconds by which a clock may be wrong: clients refuse signatures with a time further away (notes/kms.md section 13). */
 export const CLOCK_TOLERANCE = 300;

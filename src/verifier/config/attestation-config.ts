@@ -1,12 +1,12 @@
 import { z } from 'zod';
-import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
-import { certificateHosts } from './certificate-hosts.js';
-import { collateralKeys, withCollateralCache } from './collateral-config.js';
-import { checkPccsPins } from './pccs-url.js';
-import { amdKdsUrls, replacesRoots, rootCaTable } from './root-ca-config.js';
-import { snpTcbRequirementsFile } from './sev-snp-config.js';
-import { replaced } from '../../lib/config/unsupported.js';
-import { camelCased } from '../../lib/config/values.js';
+import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.ts';
+import { certificateHosts } from './certificate-hosts.ts';
+import { collateralKeys, withCollateralCache } from './collateral-config.ts';
+import { checkPccsPins } from './pccs-url.ts';
+import { amdKdsUrls, replacesRoots, rootCaTable } from './root-ca-config.ts';
+import { snpTcbRequirementsFile } from './sev-snp-config.ts';
+import { replaced } from '../../lib/config/unsupported.ts';
+import { camelCased } from '../../lib/config/values.ts';
 
 const pccs = z.array(z.url({ protocol: /^https?$/ }));
 

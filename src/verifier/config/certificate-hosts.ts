@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { DEFAULT_CERTIFICATE_HOSTS } from '../../attestation/certificate-fetcher.js';
+import { DEFAULT_CERTIFICATE_HOSTS } from '../../attestation/certificate-fetcher.ts';
 
 const host = z
   .string()

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { pathValue } from '../../lib/config/values.js';
+import { pathValue } from '../../lib/config/values.ts';
 
 /** How collateral is cached (docs/design/verification.md). */
 export type CollateralCacheConfig = ReturnType<typeof withCollateralCache<Raw>>['collateralCache'];

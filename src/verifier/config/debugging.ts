@@ -1,6 +1,6 @@
-import { type Launch, revealingOptions } from '../../daemon/config/node-options.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
-import { replacesRoots, type RootFiles } from './root-ca-config.js';
+import { type Launch, revealingOptions } from '../../daemon/config/node-options.ts';
+import { ConfigError } from '../../lib/errors/config-error.ts';
+import { replacesRoots, type RootFiles } from './root-ca-config.ts';
 
 /** @throws ConfigError CONFIG_INVALID if Node would show this process's keys to others, unless the roots are simulated */
 export function assertNotDebugged(roots: RootFiles, launch: Launch): void {

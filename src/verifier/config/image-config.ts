@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { GCP_FIRMWARE_PCR0 } from '../../attestation/appraisal/known-images.js';
-import { duration } from '../../lib/config/duration.js';
-import { camelCased, hexText, pathValue } from '../../lib/config/values.js';
+import { GCP_FIRMWARE_PCR0 } from '../../attestation/appraisal/known-images.ts';
+import { duration } from '../../lib/config/duration.ts';
+import { camelCased, hexText, pathValue } from '../../lib/config/values.ts';
 
 const hash = hexText(32);
 

@@ -1,6 +1,6 @@
 import type { z } from 'zod';
-import { pccsPin } from '../../attestation/dcap/pccs-pin.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { pccsPin } from '../../attestation/dcap/pccs-pin.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
 
 /** Refinement for the addresses of PCCS servers: a pin that cannot be read is an error. */
 export function checkPccsPins(urls: string | readonly string[], context: z.RefinementCtx): void {

@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
-import { holdsAmdRoot } from './sev-snp-config.js';
-import { type camelCased, pathValue } from '../../lib/config/values.js';
+import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.ts';
+import { holdsAmdRoot } from './sev-snp-config.ts';
+import { type camelCased, pathValue } from '../../lib/config/values.ts';
 
 /** Certificate files of trust anchors. null keeps the vendor's. */
 export type RootFiles = ReturnType<typeof camelCased<z.infer<typeof rootCaTable>>>;

@@ -1,13 +1,13 @@
-import { amdProductOfRoot } from '../../attestation/roots/amd-roots.js';
-import { readRoot } from '../../attestation/roots/given-roots.js';
-import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
-import { MAX_SNP_REQUIREMENTS_BYTES } from '../../lib/encoding/file-sizes.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
-import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
-import { readPath } from '../../lib/files/path.js';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { textValue } from '../../lib/config/values.js';
+import { amdProductOfRoot } from '../../attestation/roots/amd-roots.ts';
+import { readRoot } from '../../attestation/roots/given-roots.ts';
+import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.ts';
+import { MAX_SNP_REQUIREMENTS_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { DstackError, messageChain, orNull } from '../../lib/errors/base.ts';
+import { FormatError, readOrThrow } from '../../lib/errors/format-error.ts';
+import { readPath } from '../../lib/files/path.ts';
+import { readConfiguredFile } from '../../lib/config/load-file.ts';
+import { textValue } from '../../lib/config/values.ts';
 
 /** The list in the file that the setting names; null for "". Read with the configuration, so `config check` covers it. */
 export const snpTcbRequirementsFile = textValue((text) => {

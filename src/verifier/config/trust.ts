@@ -1,11 +1,11 @@
-import { amdProductOfRoot } from '../../attestation/roots/amd-roots.js';
-import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
-import { NO_SNP_ROOTS, type TrustRoots } from '../../attestation/trust-roots.js';
-import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import type { RootFiles } from './root-ca-config.js';
-import type { Log } from '../../lib/log/log.js';
-import { readRoot } from '../../attestation/roots/given-roots.js';
+import { amdProductOfRoot } from '../../attestation/roots/amd-roots.ts';
+import { vendorRoots } from '../../attestation/roots/vendor-roots.ts';
+import { NO_SNP_ROOTS, type TrustRoots } from '../../attestation/trust-roots.ts';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.ts';
+import { readConfiguredFile } from '../../lib/config/load-file.ts';
+import type { RootFiles } from './root-ca-config.ts';
+import type { Log } from '../../lib/log/log.ts';
+import { readRoot } from '../../attestation/roots/given-roots.ts';
 
 /**
  * The vendors' trust anchors, except those the operator replaced. Naming any SEV-SNP root limits trust to the

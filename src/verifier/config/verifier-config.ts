@@ -4,16 +4,16 @@ import {
   checkProxyProtocol,
   proxyProtocolKeys,
   withTrustedProxies,
-} from '../../daemon/config/proxy-protocol-config.js';
-import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
-import { parseConfig } from '../../lib/config/load-file.js';
-import { mergeDocuments } from '../../lib/config/merge.js';
-import { ignored } from '../../lib/config/unsupported.js';
-import { camelCased, listenHost, pathValue } from '../../lib/config/values.js';
-import { parseIfJson } from '../../lib/encoding/json-limits.js';
-import { attestationTable, trustOf } from './attestation-config.js';
-import { downloadUrl, imageTable } from './image-config.js';
-import { checkPccsPins } from './pccs-url.js';
+} from '../../daemon/config/proxy-protocol-config.ts';
+import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.ts';
+import { parseConfig } from '../../lib/config/load-file.ts';
+import { mergeDocuments } from '../../lib/config/merge.ts';
+import { ignored } from '../../lib/config/unsupported.ts';
+import { camelCased, listenHost, pathValue } from '../../lib/config/values.ts';
+import { parseIfJson } from '../../lib/encoding/json-limits.ts';
+import { attestationTable, trustOf } from './attestation-config.ts';
+import { downloadUrl, imageTable } from './image-config.ts';
+import { checkPccsPins } from './pccs-url.ts';
 
 const PREFIX = 'DSTACK_VERIFIER_';
 /** Tells clients where the service is. */

@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
-import { Recent } from '../../lib/async/recent.js';
-import { startsQuickly } from '../../lib/config/quick-start.js';
+import { Recent } from '../../lib/async/recent.ts';
+import { startsQuickly } from '../../lib/config/quick-start.ts';
 
 // So that the first scrape neither stops other calls nor needs file descriptors.
 if (!startsQuickly()) void import('prom-client');

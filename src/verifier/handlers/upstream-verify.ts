@@ -1,18 +1,18 @@
 // `POST /verify` of upstream's `dstack-verifier`: its request, its statuses and its fields.
-import { voucherOf } from '../../attestation/verdict/image-basis.js';
-import { bytesOfText } from '../../attestation/forms/byte-text.js';
-import { looksLikeAttestation } from '../../attestation/wire/decode.js';
-import { decodeHex } from '../../http/prpc/hex.js';
-import { jsonFields, jsonText } from '../../http/rest/json-request.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import type { Judge } from '../judge.js';
-import { type UpstreamVerdict, upstreamVerdict } from '../upstream-verdict.js';
-import type { VerdictMetrics } from '../verdict-metrics.js';
+import { voucherOf } from '../../attestation/verdict/image-basis.ts';
+import { bytesOfText } from '../../attestation/forms/byte-text.ts';
+import { looksLikeAttestation } from '../../attestation/wire/decode.ts';
+import { decodeHex } from '../../http/prpc/hex.ts';
+import { jsonFields, jsonText } from '../../http/rest/json-request.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { readJson } from '../../lib/encoding/json.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { FormatError, tryRead } from '../../lib/errors/format-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import type { Judge } from '../judge.ts';
+import { type UpstreamVerdict, upstreamVerdict } from '../upstream-verdict.ts';
+import type { VerdictMetrics } from '../verdict-metrics.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 

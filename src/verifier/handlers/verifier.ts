@@ -1,18 +1,18 @@
-import { Verifier } from '../../../gen/dstack/verifier/v1/verifier_pb.js';
-import { rateLimitKey } from '../../http/caller/peer-key.js';
-import type { PrpcMount } from '../../http/handler-options.js';
-import { jsonResponse } from '../../http/rest/json-response.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { ImageCacheFailure } from '../images/named-images.js';
-import { type Judge, judgeFor } from '../judge.js';
-import type { VerdictMetrics } from '../verdict-metrics.js';
-import { upstreamVerify } from './upstream-verify.js';
-import { demandsOf, evidenceOf } from './verify-request.js';
-import { responseOf } from './verify-response.js';
+import { Verifier } from '../../../gen/dstack/verifier/v1/verifier_pb.ts';
+import { rateLimitKey } from '../../http/caller/peer-key.ts';
+import type { PrpcMount } from '../../http/handler-options.ts';
+import { jsonResponse } from '../../http/rest/json-response.ts';
+import type { PlainRoute } from '../../http/rest/plain-route.ts';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
+import { ImageCacheFailure } from '../images/named-images.ts';
+import { type Judge, judgeFor } from '../judge.ts';
+import type { VerdictMetrics } from '../verdict-metrics.ts';
+import { upstreamVerify } from './upstream-verify.ts';
+import { demandsOf, evidenceOf } from './verify-request.ts';
+import { responseOf } from './verify-response.ts';
 
 export const VERIFIER_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Verifier.', service: Verifier }];
 

@@ -1,10 +1,10 @@
-import type { VerifyRequest } from '../../../gen/dstack/verifier/v1/verifier_pb.js';
-import { bytesOfText } from '../../attestation/forms/byte-text.js';
-import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
-import type { Expected } from '../../attestation/verdict/options.js';
-import { withPublished } from '../../attestation/verdict/published.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { Demands } from '../judge.js';
+import type { VerifyRequest } from '../../../gen/dstack/verifier/v1/verifier_pb.ts';
+import { bytesOfText } from '../../attestation/forms/byte-text.ts';
+import { parseExpectFile } from '../../attestation/verdict/expect-file.ts';
+import type { Expected } from '../../attestation/verdict/options.ts';
+import { withPublished } from '../../attestation/verdict/published.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import type { Demands } from '../judge.ts';
 
 /** @throws ServiceError INVALID_ARGUMENT */
 export function evidenceOf({ evidence, evidenceText }: VerifyRequest): Uint8Array {

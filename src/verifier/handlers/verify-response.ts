@@ -1,8 +1,8 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { VerifyResponseSchema } from '../../../gen/dstack/verifier/v1/verifier_pb.js';
-import { isUndecided } from '../../attestation/verdict/summary.js';
-import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { messageChain } from '../../lib/errors/base.js';
+import type { VerifyResponseSchema } from '../../../gen/dstack/verifier/v1/verifier_pb.ts';
+import { isUndecided } from '../../attestation/verdict/summary.ts';
+import type { EvidenceVerdict } from '../../attestation/verdict/verdict.ts';
+import { messageChain } from '../../lib/errors/base.ts';
 
 /** A text that quotes the request may hold half a surrogate pair, which has no UTF-8 form. */
 export function responseOf(verdict: EvidenceVerdict): MessageInitShape<typeof VerifyResponseSchema> {

@@ -2,15 +2,15 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
-import { notVerifiable } from '../../attestation/launch/refusals.js';
-import type { TdxImage } from '../../attestation/launch/tdx-document.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { FileError } from '../../lib/files/read-file.js';
-import { HttpClient } from '../../http/client/client.js';
-import { UnwantedStatus } from '../../http/client/failures.js';
-import { CHECKSUM_FILE, type ImageDescription, ImageFolder } from './image-folder.js';
-import { unpack } from './unpack.js';
-import { damaged } from './wrong-files.js';
+import { notVerifiable } from '../../attestation/launch/refusals.ts';
+import type { TdxImage } from '../../attestation/launch/tdx-document.ts';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { FileError } from '../../lib/files/read-file.ts';
+import { HttpClient } from '../../http/client/client.ts';
+import { UnwantedStatus } from '../../http/client/failures.ts';
+import { CHECKSUM_FILE, type ImageDescription, ImageFolder } from './image-folder.ts';
+import { unpack } from './unpack.ts';
+import { damaged } from './wrong-files.ts';
 
 /** Milliseconds for which the server may be silent. The KMS also has a deadline for the whole download. */
 const RESPONSE_MS = 300_000;

@@ -1,4 +1,4 @@
-import { DstackError } from '../../lib/errors/base.js';
+import { DstackError } from '../../lib/errors/base.ts';
 
 /**
  * True if a question about an image's files was answered. The image's hash is then that of its checksum file. An image that

@@ -1,20 +1,20 @@
 import type { Stats } from 'node:fs';
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
-import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import { DiskStalled, DiskTurns } from '../../lib/files/disk-turns.js';
-import { withTimeLimit } from '../../lib/async/time-limit.js';
-import { FileError, readWholeFile } from '../../lib/files/read-file.js';
-import { addressOf } from '../../http/client/failures.js';
-import type { Log } from '../../lib/log/log.js';
-import type { ImageJob, MeasuredImage } from './fetch-image.js';
-import { CHECKSUM_FILE, type ImageDescription, ImageFolder, MAX_TEXT_BYTES, METADATA_FILE } from './image-folder.js';
-import { measureOnThread, unavailable } from './image-thread.js';
+import type { ImageSource } from '../../attestation/launch/tdx-launch.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { sha256 } from '../../lib/crypto/sha256.ts';
+import { hex } from '../../lib/encoding/hex.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { invalidArgument } from '../../lib/errors/service-error.ts';
+import { DiskStalled, DiskTurns } from '../../lib/files/disk-turns.ts';
+import { withTimeLimit } from '../../lib/async/time-limit.ts';
+import { FileError, readWholeFile } from '../../lib/files/read-file.ts';
+import { addressOf } from '../../http/client/failures.ts';
+import type { Log } from '../../lib/log/log.ts';
+import type { ImageJob, MeasuredImage } from './fetch-image.ts';
+import { CHECKSUM_FILE, type ImageDescription, ImageFolder, MAX_TEXT_BYTES, METADATA_FILE } from './image-folder.ts';
+import { measureOnThread, unavailable } from './image-thread.ts';
 
 /** Stands for the hash of the image in a download URL. */
 export const HASH_PLACEHOLDER = '{OS_IMAGE_HASH}';

@@ -1,10 +1,10 @@
 import { Worker } from 'node:worker_threads';
-import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { ImageUnavailable } from '../../lib/errors/policy-error.js';
-import { proxyVariables } from '../../http/client/environment.js';
-import { workerPath } from '../worker-path.js';
-import type { ImageJob, MeasuredImage } from './fetch-image.js';
-import { WrongFiles } from './wrong-files.js';
+import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { ImageUnavailable } from '../../lib/errors/policy-error.ts';
+import { proxyVariables } from '../../http/client/environment.ts';
+import { workerPath } from '../worker-path.ts';
+import type { ImageJob, MeasuredImage } from './fetch-image.ts';
+import { WrongFiles } from './wrong-files.ts';
 
 /** What a thread says at its end. */
 export type JobResult =

@@ -1,12 +1,12 @@
 // A thread that measures one OS image, and fetches it if necessary.
 import { parentPort, workerData } from 'node:worker_threads';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { FileError } from '../../lib/files/read-file.js';
-import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
-import { type ImageJob, measureImage, missingChecksums } from './fetch-image.js';
-import type { JobResult } from './image-thread.js';
-import { WrongFiles } from './wrong-files.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { messageChain } from '../../lib/errors/base.ts';
+import { FileError } from '../../lib/files/read-file.ts';
+import { NoResponse, UnwantedStatus } from '../../http/client/failures.ts';
+import { type ImageJob, measureImage, missingChecksums } from './fetch-image.ts';
+import type { JobResult } from './image-thread.ts';
+import { WrongFiles } from './wrong-files.ts';
 
 const job = workerData as ImageJob;
 

@@ -1,11 +1,11 @@
 import { z } from 'zod';
-import { hexText } from '../../lib/config/values.js';
-import type { DuplicateKey } from '../../lib/encoding/json.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
-import { isGcpLaunch, type KnownImages, type Launch } from '../../attestation/appraisal/known-images.js';
-import { duplicateProblem, problemsOf } from '../../lib/config/json-problems.js';
-import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { hexText } from '../../lib/config/values.ts';
+import type { DuplicateKey } from '../../lib/encoding/json.ts';
+import { isJsonObject } from '../../lib/encoding/json-fields.ts';
+import { PolicyError } from '../../lib/errors/policy-error.ts';
+import { isGcpLaunch, type KnownImages, type Launch } from '../../attestation/appraisal/known-images.ts';
+import { duplicateProblem, problemsOf } from '../../lib/config/json-problems.ts';
+import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file.ts';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 const isHash = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);

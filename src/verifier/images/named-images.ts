@@ -1,14 +1,14 @@
 import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { SPLIT_FROM } from '../../attestation/launch/td-hob.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { ImageUnavailable } from '../../lib/errors/policy-error.js';
-import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
-import { type ImageMetadata, type MeasuredImage, metadataOf } from './fetch-image.js';
-import { ImageCache, type ImageCacheOptions } from './image-cache.js';
-import { WrongFiles } from './wrong-files.js';
+import { SPLIT_FROM } from '../../attestation/launch/td-hob.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import { DstackError, messageChain } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { ImageUnavailable } from '../../lib/errors/policy-error.ts';
+import { type Lookup, LookupShares } from '../collateral/lookup-shares.ts';
+import { type ImageMetadata, type MeasuredImage, metadataOf } from './fetch-image.ts';
+import { ImageCache, type ImageCacheOptions } from './image-cache.ts';
+import { WrongFiles } from './wrong-files.ts';
 
 /** Downloaded images that stay on disk. What an image measures stays in memory after its files are gone. */
 export const MAX_DOWNLOADED_IMAGES = 16;

@@ -1,8 +1,8 @@
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { TarError, TarReader } from '../../lib/encoding/tar.js';
-import { CHECKSUM_FILE, isFileName } from './image-folder.js';
-import { damaged } from './wrong-files.js';
+import { TarError, TarReader } from '../../lib/encoding/tar.ts';
+import { CHECKSUM_FILE, isFileName } from './image-folder.ts';
+import { damaged } from './wrong-files.ts';
 
 /** Most bytes of an archive when unpacked; enough for an image with its root file system. */
 const MAX_BYTES = 2 ** 31;

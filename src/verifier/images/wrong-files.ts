@@ -1,4 +1,4 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
 
 /**
  * The archive or folder is damaged, or holds another image than the one named. Another copy may be right, so this says

@@ -1,15 +1,15 @@
 import type { MessagePort } from 'node:worker_threads';
-import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
-import { REMEMBERED_LISTS } from '../../attestation/certificate-memory.js';
+import type { CertificateFetcher } from '../../attestation/certificate-fetcher.ts';
+import { REMEMBERED_LISTS } from '../../attestation/certificate-memory.ts';
 import {
   type CollateralGetter,
   collateralKey,
   type CollateralRequest,
   type QuoteCollateral,
-} from '../../attestation/collateral.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import type { FromThread, ThreadRequest, ThreadResponse } from './messages.js';
-import { unpackError } from './packed-error.js';
+} from '../../attestation/collateral.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import type { FromThread, ThreadRequest, ThreadResponse } from './messages.ts';
+import { unpackError } from './packed-error.ts';
 
 /** Collateral a thread keeps, one entry per kind of platform; about 100 KiB each. */
 const HELD = { capacity: 32, maxKeyLength: 64 };

@@ -1,10 +1,10 @@
-import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
-import type { CollateralRequest, PckChainRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import type { SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
-import type { TrustRoots } from '../../attestation/trust-roots.js';
-import type { PackedError } from './packed-error.js';
+import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.ts';
+import type { CollateralRequest, PckChainRequest, QuoteCollateral } from '../../attestation/collateral.ts';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import type { SentEvidence } from '../../attestation/ra-tls/sent-evidence.ts';
+import type { TrustRoots } from '../../attestation/trust-roots.ts';
+import type { PackedError } from './packed-error.ts';
 
 /** Data a thread starts with. */
 export interface ThreadData {

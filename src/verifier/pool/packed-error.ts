@@ -1,8 +1,8 @@
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { DstackError } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.ts';
+import { DstackError } from '../../lib/errors/base.ts';
+import { CollateralError } from '../../lib/errors/collateral-error.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { VerificationError } from '../../lib/errors/verification-error.ts';
 
 /** An error in a form that crosses threads with its class, code, texts and causes. */
 export interface PackedError {

@@ -1,13 +1,13 @@
 import type { MessagePort } from 'node:worker_threads';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import { verifyAttestation } from '../../attestation/evidence/verify.js';
-import type { PlatformClaims, VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
-import { decodeSentEvidence, isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
-import { stripForCertificate } from '../../attestation/wire/strip.js';
-import type { FromThread, ThreadData, ToThread } from './messages.js';
-import { packError } from './packed-error.js';
-import { MainThread } from './main-thread.js';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import { verifyAttestation } from '../../attestation/evidence/verify.ts';
+import type { PlatformClaims, VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { VerifierCache } from '../../attestation/evidence/verifier-cache.ts';
+import { decodeSentEvidence, isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.ts';
+import { stripForCertificate } from '../../attestation/wire/strip.ts';
+import type { FromThread, ThreadData, ToThread } from './messages.ts';
+import { packError } from './packed-error.ts';
+import { MainThread } from './main-thread.ts';
 
 /** Verifies evidence received through `port`. Collateral and certificates come through it as well. */
 export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void {

@@ -1,10 +1,10 @@
-import { collateralKey, type QuoteCollateral, sameCollateral } from '../../attestation/collateral.js';
-import type { Sources } from '../../attestation/sources.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import type { ThreadRequest, ThreadResponse } from './messages.js';
-import { packError } from './packed-error.js';
-import { TickQueue } from '../../lib/async/tick-queue.js';
-import { allowedUrl } from '../../attestation/certificate-fetcher.js';
+import { collateralKey, type QuoteCollateral, sameCollateral } from '../../attestation/collateral.ts';
+import type { Sources } from '../../attestation/sources.ts';
+import { BoundedMap } from '../../lib/async/bounded-map.ts';
+import type { ThreadRequest, ThreadResponse } from './messages.ts';
+import { packError } from './packed-error.ts';
+import { TickQueue } from '../../lib/async/tick-queue.ts';
+import { allowedUrl } from '../../attestation/certificate-fetcher.ts';
 
 /** Stops a fetch of collateral for a quote whose signatures the thread has not checked yet. */
 const UNFETCHED = new Error('the quote was not looked at');

@@ -1,13 +1,13 @@
 import { Worker } from 'node:worker_threads';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
-import type { Sources } from '../../attestation/sources.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import type { ThreadResponder } from './thread-responder.js';
-import type { FromThread, ThreadData, ThreadResponse, ToThread } from './messages.js';
-import { packError, unpackError } from './packed-error.js';
-import type { TickQueue } from '../../lib/async/tick-queue.js';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.ts';
+import type { Sources } from '../../attestation/sources.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import type { ThreadResponder } from './thread-responder.ts';
+import type { FromThread, ThreadData, ThreadResponse, ToThread } from './messages.ts';
+import { packError, unpackError } from './packed-error.ts';
+import type { TickQueue } from '../../lib/async/tick-queue.ts';
 
 /** One call on its way through a thread. */
 export interface Job {

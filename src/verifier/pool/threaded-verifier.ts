@@ -1,18 +1,18 @@
 import { availableParallelism } from 'node:os';
-import { DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../../attestation/certificate-fetcher.js';
-import type { Attestation } from '../../attestation/evidence/attestation.js';
+import { DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../../attestation/certificate-fetcher.ts';
+import type { Attestation } from '../../attestation/evidence/attestation.ts';
 import type {
   AttestationVerifier,
   AttestationVerifierOptions,
-} from '../../attestation/evidence/attestation-verifier.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { FairLanes } from '../../lib/async/fair-lanes.js';
-import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
-import { workerPath } from '../worker-path.js';
-import { ThreadResponder } from './thread-responder.js';
-import { type Job, VerificationThread } from './thread.js';
-import { TickQueue } from '../../lib/async/tick-queue.js';
+} from '../../attestation/evidence/attestation-verifier.ts';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
+import { FairLanes } from '../../lib/async/fair-lanes.ts';
+import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.ts';
+import { ServiceError } from '../../lib/errors/service-error.ts';
+import { workerPath } from '../worker-path.ts';
+import { ThreadResponder } from './thread-responder.ts';
+import { type Job, VerificationThread } from './thread.ts';
+import { TickQueue } from '../../lib/async/tick-queue.ts';
 
 export interface ThreadLimits {
   readonly threads: number;

@@ -1,7 +1,7 @@
 // A thread that verifies evidence.
 import { setPriority } from 'node:os';
 import { parentPort, workerData } from 'node:worker_threads';
-import type { ThreadData } from './messages.js';
+import type { ThreadData } from './messages.ts';
 
 /** Nice value: a third of the main thread's share when both want a core. */
 const BEHIND = 5;
@@ -14,5 +14,5 @@ try {
   // Not permitted here: the threads then have equal priority.
 }
 // Loaded only now, at low priority: loading the verifier's modules takes longer than any verification.
-const { serve } = await import('./serve.js');
+const { serve } = await import('./serve.ts');
 if (parentPort !== null) serve(parentPort, workerData as ThreadData);

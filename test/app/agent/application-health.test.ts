@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { cleanups } from '../../support/cleanups.js';
-import { agentDirectory, call, clock, type RunningAgent, startAgent } from '../../support/running-agent.js';
+import { cleanups } from '../../support/cleanups.ts';
+import { agentDirectory, call, clock, type RunningAgent, startAgent } from '../../support/running-agent.ts';
 
 /** A container engine that answers every request with `containers`. Returns its socket and the requests it was sent. */
 async function engine(containers: readonly object[]): Promise<{ readonly path: string; readonly asked: string[] }> {

@@ -1,6 +1,6 @@
 // No call succeeds without the evidence, or the challenge in it, that was asked for.
 import { describe, expect, it } from 'vitest';
-import { call, onSocket, type RunningAgent, startAgent } from '../../support/running-agent.js';
+import { call, onSocket, type RunningAgent, startAgent } from '../../support/running-agent.ts';
 
 const on = (machine: string, compose = {}) =>
   startAgent({ compose }, { default: { core: { simulator: { machine } } } });

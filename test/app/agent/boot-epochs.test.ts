@@ -1,17 +1,17 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
-import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { sealEnv } from '../../../src/client/index.js';
-import { findEpochs } from '../../../src/guest-agent/provisioning/boot-epochs.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
-import { NOW, SEED, testApp } from '../../support/development-kms.js';
-import { startSource, stopAll, stops } from '../../support/kms/replicas.js';
-import { fileGovernance, type ListedRoot, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
-import { agentDirectory, call } from '../../support/running-agent.js';
+import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.ts';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { sealEnv } from '../../../src/client/index.ts';
+import { findEpochs } from '../../../src/guest-agent/provisioning/boot-epochs.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { KmsClientError } from '../../../src/lib/errors/kms-client-error.ts';
+import { NOW, SEED, testApp } from '../../support/development-kms.ts';
+import { startSource, stopAll, stops } from '../../support/kms/replicas.ts';
+import { fileGovernance, type ListedRoot, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.ts';
+import { agentDirectory, call } from '../../support/running-agent.ts';
 
 afterEach(stopAll);
 

@@ -1,7 +1,7 @@
 import { existsSync, linkSync, rmSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect, it } from 'vitest';
-import { call, startAgent } from '../../support/running-agent.js';
+import { call, startAgent } from '../../support/running-agent.ts';
 
 const keyAt = async (socket: string) => (await call(socket, 'http://localhost/GetKey', { path: 'a' })).json['key'];
 

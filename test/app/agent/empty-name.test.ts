@@ -1,8 +1,8 @@
 import { expect, it, vi } from 'vitest';
-import { createIfDeclared } from '../../../src/guest-agent/declared-keys.js';
-import { loggingEmptyNames } from '../../../src/guest-agent/empty-name.js';
-import { type Log, SILENT } from '../../../src/lib/log/log.js';
-import { call, startAgent } from '../../support/running-agent.js';
+import { createIfDeclared } from '../../../src/guest-agent/declared-keys.ts';
+import { loggingEmptyNames } from '../../../src/guest-agent/empty-name.ts';
+import { type Log, SILENT } from '../../../src/lib/log/log.ts';
+import { call, startAgent } from '../../support/running-agent.ts';
 
 const V1 = { algorithm: 'ed25519' };
 

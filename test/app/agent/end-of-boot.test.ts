@@ -1,8 +1,8 @@
 // What the agent stores and measures before an application can order evidence (spec/key-release.md section 5.4).
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.js';
-import { RunningApplication } from '../../support/kms/running-application.js';
+import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.ts';
+import { RunningApplication } from '../../support/kms/running-application.ts';
 
 const eventsOf = async ({ machine }: RunningApplication) =>
   (await machine.attest(new Uint8Array(64))).stack.runtimeEvents;

@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { askKey } from '../../../src/cli/agent-client/ask-key.js';
-import { fetchVariables } from '../../../src/cli/run/environment.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { call, onSocket, startAgent } from '../../support/running-agent.js';
+import { askKey } from '../../../src/cli/agent-client/ask-key.ts';
+import { fetchVariables } from '../../../src/cli/run/environment.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { call, onSocket, startAgent } from '../../support/running-agent.ts';
 
 const CONNECT = '/dstack.guestagent.v1.GuestAgent';
 

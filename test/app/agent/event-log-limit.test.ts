@@ -1,13 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { createMeasuredLog } from '../../../src/guest-agent/measured-log.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
-import { createMachine } from '../../../src/simulator/machines.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { createMeasuredLog } from '../../../src/guest-agent/measured-log.ts';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.ts';
+import { createMachine } from '../../../src/simulator/machines.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
 import {
   attestedIdentity,
   clock,
@@ -16,10 +16,10 @@ import {
   IMAGE,
   SEED,
   testApp,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 // Events cannot be undone, and every certificate of a machine contains all of them.
 

@@ -2,12 +2,12 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { connect as tlsConnect } from 'node:tls';
 import { describe, expect, it } from 'vitest';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { taggedReportData } from '../../../src/lib/crypto/report-data.js';
-import { bytes, hex } from '../../support/agent-fixture.js';
-import { verifyCertificate } from '../../support/attestation/certificate-evidence.js';
-import { call, onSocket, type RunningAgent, startAgent, verifier } from '../../support/running-agent.js';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { taggedReportData } from '../../../src/lib/crypto/report-data.ts';
+import { bytes, hex } from '../../support/agent-fixture.ts';
+import { verifyCertificate } from '../../support/attestation/certificate-evidence.ts';
+import { call, onSocket, type RunningAgent, startAgent, verifier } from '../../support/running-agent.ts';
 
 function externalUrl({ listeners }: RunningAgent, path: string, scheme = 'http'): string {
   const { address } = listeners.external ?? { address: null };

@@ -3,9 +3,9 @@ import { connect as connectTls } from 'node:tls';
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
-import { verifyCertificate } from '../../support/attestation/certificate-evidence.js';
-import { cleanups } from '../../support/cleanups.js';
-import { agentDirectory, call, type RunningAgent, startAgent, verifier } from '../../support/running-agent.js';
+import { verifyCertificate } from '../../support/attestation/certificate-evidence.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { agentDirectory, call, type RunningAgent, startAgent, verifier } from '../../support/running-agent.ts';
 
 function placeOf({ listeners }: RunningAgent): string {
   const address = listeners.external?.address;

@@ -3,11 +3,11 @@ import { describe, expect, it } from 'vitest';
 import { Code, createClient } from '@connectrpc/connect';
 import { createConnectTransport } from '@connectrpc/connect-node';
 import { request } from 'undici';
-import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.js';
-import { ed25519Key } from '../../../src/lib/crypto/ed25519.js';
-import { FIXTURE_DIR, hex } from '../../support/agent-fixture.js';
-import { tokenVector } from '../../support/app/guest-api-vectors.js';
-import { startAgent } from '../../support/running-agent.js';
+import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.ts';
+import { ed25519Key } from '../../../src/lib/crypto/ed25519.ts';
+import { FIXTURE_DIR, hex } from '../../support/agent-fixture.ts';
+import { tokenVector } from '../../support/app/guest-api-vectors.ts';
+import { startAgent } from '../../support/running-agent.ts';
 
 const APP_ID = '5bb4ff9a3837357f19dc176407a5709c62eb6c56';
 const NOW = 1_700_000_100;

@@ -3,10 +3,10 @@ import { createConnection } from 'node:net';
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from '@connectrpc/connect-node';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
-import { call, startAgent } from '../../support/running-agent.js';
-import { first, WITH_HEADER, workloadApiOn } from '../../support/workload-api-client.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.ts';
+import { call, startAgent } from '../../support/running-agent.ts';
+import { first, WITH_HEADER, workloadApiOn } from '../../support/workload-api-client.ts';
 
 const fleet = new IdentityFleet();
 let member: FleetMember;

@@ -2,13 +2,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { describe, expect, it, vi } from 'vitest';
-import type { GpuSource } from '../../../src/attestation/evidence/gpu-source.js';
-import { gpuBindingReportData, gpuNonce } from '../../../src/attestation/gpu/binding.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { CHALLENGE, machineWith, testGpus } from '../../support/attestation/gpu-machine.js';
-import { cleanups } from '../../support/cleanups.js';
-import { startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
-import { call, onSocket, startAgent } from '../../support/running-agent.js';
+import type { GpuSource } from '../../../src/attestation/evidence/gpu-source.ts';
+import { gpuBindingReportData, gpuNonce } from '../../../src/attestation/gpu/binding.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { CHALLENGE, machineWith, testGpus } from '../../support/attestation/gpu-machine.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.ts';
+import { call, onSocket, startAgent } from '../../support/running-agent.ts';
 
 const attest = async ({ agent }: VerifiableMachine, fields: object): Promise<Record<string, unknown>> =>
   (await onSocket(agent, '/v1/Attest', { include_boottime_gpu_evidence: true, ...fields })).json;

@@ -4,15 +4,15 @@ import { createConnection } from 'node:net';
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect-node';
 import { describe, expect, it } from 'vitest';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { choosePlatform } from '../../../src/app/agent/choose-platform.js';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { bytes, hex } from '../../support/agent-fixture.js';
-import { verifyCertificate } from '../../support/attestation/certificate-evidence.js';
-import { agentDirectory, call, clock, onSocket, startAgent, verifier } from '../../support/running-agent.js';
-import { readAppId } from '../../support/x509/app-extensions.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { choosePlatform } from '../../../src/app/agent/choose-platform.ts';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { parseAppCompose } from '../../../src/guest-agent/app-compose.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { bytes, hex } from '../../support/agent-fixture.ts';
+import { verifyCertificate } from '../../support/attestation/certificate-evidence.ts';
+import { agentDirectory, call, clock, onSocket, startAgent, verifier } from '../../support/running-agent.ts';
+import { readAppId } from '../../support/x509/app-extensions.ts';
 
 describe('GetKey', () => {
   it('answers over Connect and gRPC as over prpc', async () => {

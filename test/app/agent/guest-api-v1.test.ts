@@ -3,25 +3,25 @@ import { createConnection } from 'node:net';
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect-node';
 import { describe, expect, it } from 'vitest';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { ed25519Key } from '../../../src/lib/crypto/ed25519.js';
-import { recoverSecp256k1, secp256k1PublicKey } from '../../../src/lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../../../src/lib/crypto/sign-message.js';
-import type { AppKeys } from '../../../src/client/app-keys.js';
-import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
-import { bytes, fixtureKeys, hex } from '../../support/agent-fixture.js';
-import { keys as kmsRoots } from '../../support/kms/root-keys.js';
-import { OfficialGuestClient } from '../../support/official-guest-client.js';
-import { type Answer, call, onSocket, type RunningAgent, startAgent } from '../../support/running-agent.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { ed25519Key } from '../../../src/lib/crypto/ed25519.ts';
+import { recoverSecp256k1, secp256k1PublicKey } from '../../../src/lib/crypto/secp256k1.ts';
+import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../../../src/lib/crypto/sign-message.ts';
+import type { AppKeys } from '../../../src/client/app-keys.ts';
+import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.ts';
+import { bytes, fixtureKeys, hex } from '../../support/agent-fixture.ts';
+import { keys as kmsRoots } from '../../support/kms/root-keys.ts';
+import { OfficialGuestClient } from '../../support/official-guest-client.ts';
+import { type Answer, call, onSocket, type RunningAgent, startAgent } from '../../support/running-agent.ts';
 import {
   chainVector,
   keyVectors,
   loneHex,
   signatureVectors,
   tokenVector,
-} from '../../support/app/guest-api-vectors.js';
+} from '../../support/app/guest-api-vectors.ts';
 
 const ROOT_KEY = '1a2b3c4d5e6f7a8b9c0d1e2f3a4b5c6d7e8f9a0b1c2d3e4f5a6b7c8d9e0f1a2b';
 

@@ -2,10 +2,10 @@ import { writeFileSync } from 'node:fs';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { AgentOverrides } from '../../../src/app/agent/guest-agent.js';
-import { cleanups } from '../../support/cleanups.js';
-import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
-import { agentDirectory, type Answer, call, startAgent } from '../../support/running-agent.js';
+import type { AgentOverrides } from '../../../src/app/agent/guest-agent.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { type FakeServer, startFakeServer } from '../../support/http-fake.ts';
+import { agentDirectory, type Answer, call, startAgent } from '../../support/running-agent.ts';
 
 const CONTAINER = {
   Id: 'c0ffee',

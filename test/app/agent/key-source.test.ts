@@ -11,24 +11,24 @@ import {
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import { choosePlatform } from '../../../src/app/agent/choose-platform.js';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { bytes, fixtureFile, hex } from '../../support/agent-fixture.js';
-import { ROOT_KEY, ROOT_PEM, startTestKms, type TestKms } from '../../support/test-kms.js';
+import { choosePlatform } from '../../../src/app/agent/choose-platform.ts';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { parseAppCompose } from '../../../src/guest-agent/app-compose.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { bytes, fixtureFile, hex } from '../../support/agent-fixture.ts';
+import { ROOT_KEY, ROOT_PEM, startTestKms, type TestKms } from '../../support/test-kms.ts';
 import {
   type AgentDirectory,
   createAgentDirectory,
   type DirectoryOptions,
   SEED,
-} from '../../support/agent-directory.js';
+} from '../../support/agent-directory.ts';
 
 const PIN = hex(ROOT_KEY.spki);
 const PINNED = { key_provider: 'kms', key_provider_id: PIN };

@@ -1,10 +1,10 @@
 import { existsSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { FOUR_ERRORS } from '../../support/four-errors.js';
-import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
-import { call } from '../../support/running-agent.js';
-import { sameInAll } from '../../support/three-protocols.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { FOUR_ERRORS } from '../../support/four-errors.ts';
+import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.ts';
+import { call } from '../../support/running-agent.ts';
+import { sameInAll } from '../../support/three-protocols.ts';
 
 const ENFORCED = { declaredKeys: ['notes'], enforceDeclaredKeys: true };
 const KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };

@@ -1,10 +1,10 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
-import { readEvidence } from '../../../src/attestation/forms/read-evidence.js';
-import { MAX_AGENT_RESPONSE_BYTES, MAX_COMPOSE_BYTES } from '../../../src/lib/encoding/compose-limits.js';
-import { startAgent } from '../../support/running-agent.js';
+import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.ts';
+import { readEvidence } from '../../../src/attestation/forms/read-evidence.ts';
+import { MAX_AGENT_RESPONSE_BYTES, MAX_COMPOSE_BYTES } from '../../../src/lib/encoding/compose-limits.ts';
+import { startAgent } from '../../support/running-agent.ts';
 
 const MIB = 1024 * 1024;
 

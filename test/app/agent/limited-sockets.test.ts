@@ -7,19 +7,19 @@ import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect
 import { fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import { describe, expect, it } from 'vitest';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
-import { GUEST_METHODS } from '../../../src/guest-agent/handlers/socket-groups.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { bootstrapReportData, certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { hex } from '../../support/agent-fixture.js';
-import { cleanups } from '../../support/cleanups.js';
-import { agentDirectory, call } from '../../support/running-agent.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.ts';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.ts';
+import { GUEST_METHODS } from '../../../src/guest-agent/handlers/socket-groups.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { bootstrapReportData, certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { hex } from '../../support/agent-fixture.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { agentDirectory, call } from '../../support/running-agent.ts';
 
 type Ask = (path: string, body?: unknown) => ReturnType<typeof call>;
 

@@ -2,12 +2,12 @@ import { copyFileSync, writeFileSync } from 'node:fs';
 import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { AgentOverrides } from '../../../src/app/agent/guest-agent.js';
-import { deviceGpus, GPU_DEFAULTS } from '../../../src/attester/gpu/device-gpus.js';
-import { cleanups } from '../../support/cleanups.js';
-import { machineOf, testApp } from '../../support/development-kms.js';
-import { buildLibrary } from '../../support/native/with-shim.js';
-import { agentDirectory, call, onSocket, startAgent } from '../../support/running-agent.js';
+import type { AgentOverrides } from '../../../src/app/agent/guest-agent.ts';
+import { deviceGpus, GPU_DEFAULTS } from '../../../src/attester/gpu/device-gpus.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { machineOf, testApp } from '../../support/development-kms.ts';
+import { buildLibrary } from '../../support/native/with-shim.ts';
+import { agentDirectory, call, onSocket, startAgent } from '../../support/running-agent.ts';
 
 const library = buildLibrary('fake-nvml');
 

@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { createGuestAgentApp, type GuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { noGpus } from '../../../src/attester/gpu/no-gpus.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
-import { bytes } from '../../support/agent-fixture.js';
-import { type AgentDirectory, createAgentDirectory, SEED } from '../../support/agent-directory.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { createGuestAgentApp, type GuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { noGpus } from '../../../src/attester/gpu/no-gpus.ts';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { bytes } from '../../support/agent-fixture.ts';
+import { type AgentDirectory, createAgentDirectory, SEED } from '../../support/agent-directory.ts';
 
 const DEVICE_MS = 60;
 

@@ -1,15 +1,15 @@
 import { expect, it } from 'vitest';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import { bootEvents } from '../../../src/simulator/boot-events.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
-import { machineWith, testGpus } from '../../support/attestation/gpu-machine.js';
-import { hex, toHex } from '../../support/bytes.js';
-import { cleanups } from '../../support/cleanups.js';
-import { baseUrlOf } from '../../support/http/fixture.js';
-import { call, clock, onSocket, startAgent, verifier } from '../../support/running-agent.js';
-import { ROOT_KEY, startTestKms } from '../../support/test-kms.js';
-import { SEED } from '../../support/agent-directory.js';
-import { app } from '../../support/simulator/development.js';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import { bootEvents } from '../../../src/simulator/boot-events.ts';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { machineWith, testGpus } from '../../support/attestation/gpu-machine.ts';
+import { hex, toHex } from '../../support/bytes.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { baseUrlOf } from '../../support/http/fixture.ts';
+import { call, clock, onSocket, startAgent, verifier } from '../../support/running-agent.ts';
+import { ROOT_KEY, startTestKms } from '../../support/test-kms.ts';
+import { SEED } from '../../support/agent-directory.ts';
+import { app } from '../../support/simulator/development.ts';
 
 const BYTES_32 = '01'.repeat(32);
 const NO_HOST = { 'guest-api': { enabled: false } };

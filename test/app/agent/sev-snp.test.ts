@@ -2,19 +2,19 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { createAgentEvidence } from '../../../src/kms/self/agent-evidence.js';
-import { createAgentCall } from '../../../src/kms/self/agent-http.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { bytes } from '../../support/agent-fixture.js';
-import { everyPlatform } from '../../support/any-platform.js';
-import { cleanups } from '../../support/cleanups.js';
-import { clock } from '../../support/development-kms.js';
-import { Replica } from '../../support/kms/replica.js';
-import { verifier } from '../../support/kms/rotation.js';
-import { RunningApplication } from '../../support/kms/running-application.js';
-import { call } from '../../support/running-agent.js';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { createAgentEvidence } from '../../../src/kms/self/agent-evidence.ts';
+import { createAgentCall } from '../../../src/kms/self/agent-http.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { bytes } from '../../support/agent-fixture.ts';
+import { everyPlatform } from '../../support/any-platform.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { clock } from '../../support/development-kms.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { verifier } from '../../support/kms/rotation.ts';
+import { RunningApplication } from '../../support/kms/running-application.ts';
+import { call } from '../../support/running-agent.ts';
 
 const refused = (text: string) => ({ code: 'INVALID_ARGUMENT', error: expect.stringContaining(text) });
 const reportDataIn = ({ attestation }: { readonly attestation?: unknown }): string =>

@@ -2,17 +2,17 @@
 import { join } from 'node:path';
 import { type DescField, ScalarType } from '@bufbuild/protobuf';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { QuoteService } from '../../../src/attester/quote-service.js';
-import { GUEST_METHODS } from '../../../src/guest-agent/handlers/socket-groups.js';
-import { challengeReportData } from '../../../src/lib/crypto/report-data.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { ChallengeTree, SITE_MARK, siteReportData } from '../../../src/lib/crypto/site-statement.js';
-import { bytes, hex } from '../../support/agent-fixture.js';
-import { agentDirectory, call, onSocket, startAgent } from '../../support/running-agent.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { QuoteService } from '../../../src/attester/quote-service.ts';
+import { GUEST_METHODS } from '../../../src/guest-agent/handlers/socket-groups.ts';
+import { challengeReportData } from '../../../src/lib/crypto/report-data.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { ChallengeTree, SITE_MARK, siteReportData } from '../../../src/lib/crypto/site-statement.ts';
+import { bytes, hex } from '../../support/agent-fixture.ts';
+import { agentDirectory, call, onSocket, startAgent } from '../../support/running-agent.ts';
 
 const CHALLENGE = hex(SITE_MARK) + '07'.repeat(24);
 const KEY = new Uint8Array(32).fill(0xa1);

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { siteServices } from '../../../src/guest-agent/provisioning/site-services.js';
-import { parseSysConfig } from '../../../src/client/sys-config.js';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { siteServices } from '../../../src/guest-agent/provisioning/site-services.ts';
+import { parseSysConfig } from '../../../src/client/sys-config.ts';
 
 const PHALA = 'https://pccs.phala.network';
 const AMD = 'https://kdsintf.amd.com/vcek/v1';

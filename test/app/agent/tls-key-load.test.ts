@@ -3,8 +3,8 @@ import { setMaxListeners } from 'node:events';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { createConnection } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { createAgentDirectory } from '../../support/agent-directory.js';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { createAgentDirectory } from '../../support/agent-directory.ts';
 
 /** Most open requests on one connection. */
 const STREAMS = 100;

@@ -2,11 +2,11 @@ import { readFileSync, rmSync, statSync } from 'node:fs';
 import { Code } from '@connectrpc/connect';
 import { createLocalJWKSet, decodeJwt, jwtVerify, UnsecuredJWT } from 'jose';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
-import { call, startAgent } from '../../support/running-agent.js';
-import { first, WITH_HEADER, workloadApiOn } from '../../support/workload-api-client.js';
+import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.ts';
+import { call, startAgent } from '../../support/running-agent.ts';
+import { first, WITH_HEADER, workloadApiOn } from '../../support/workload-api-client.ts';
 
 const fleet = new IdentityFleet();
 let client: FleetMember;

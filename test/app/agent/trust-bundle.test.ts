@@ -2,15 +2,15 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { deriveAuthority } from '../../../src/kms/identity/trust-domain.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { SEED, testApp } from '../../support/development-kms.js';
-import { rootOf } from '../../support/kms/held-roots.js';
-import { startImpostor, withoutList } from '../../support/kms/impostor.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
-import { verifier } from '../../support/kms/rotation.js';
-import { agentDirectory } from '../../support/running-agent.js';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { deriveAuthority } from '../../../src/kms/identity/trust-domain.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { SEED, testApp } from '../../support/development-kms.ts';
+import { rootOf } from '../../support/kms/held-roots.ts';
+import { startImpostor, withoutList } from '../../support/kms/impostor.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
+import { verifier } from '../../support/kms/rotation.ts';
+import { agentDirectory } from '../../support/running-agent.ts';
 
 const DOMAIN = 'bundle.test';
 

@@ -1,8 +1,8 @@
 // A dropped argument would give all of its values one key.
 import { expect, it } from 'vitest';
 import { Agent, request } from 'undici';
-import { cleanups } from '../../support/cleanups.js';
-import { startAgent } from '../../support/running-agent.js';
+import { cleanups } from '../../support/cleanups.ts';
+import { startAgent } from '../../support/running-agent.ts';
 
 const PATH = '0a0161';
 /** Field 999 with the text "a", with the number 0, and with an empty text. */

@@ -3,10 +3,10 @@ import { Code, createClient } from '@connectrpc/connect';
 import { createGrpcTransport } from '@connectrpc/connect-node';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { UpstreamRelease } from '../../../src/guest-agent/config/simulator-config.js';
-import { cleanups } from '../../support/cleanups.js';
-import { call, onSocket, type RunningAgent, startAgent } from '../../support/running-agent.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { UpstreamRelease } from '../../../src/guest-agent/config/simulator-config.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { call, onSocket, type RunningAgent, startAgent } from '../../support/running-agent.ts';
 
 const standIn = (release: UpstreamRelease): Promise<RunningAgent> =>
   startAgent({}, { default: { core: { simulator: { upstream_release: release } } } });

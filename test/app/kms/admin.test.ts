@@ -1,15 +1,15 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
-import { htpasswdCheck } from '../../../src/kms/handlers/htpasswd.js';
-import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { linesOf } from '../../support/kms/audit-files.js';
-import { newDirectory } from '../../support/kms/audit-log.js';
-import { OpenapiDocument } from '../../support/openapi.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+import { htpasswdCheck } from '../../../src/kms/handlers/htpasswd.ts';
+import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.ts';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { linesOf } from '../../support/kms/audit-files.ts';
+import { newDirectory } from '../../support/kms/audit-log.ts';
+import { OpenapiDocument } from '../../support/openapi.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {

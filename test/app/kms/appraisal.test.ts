@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
 import {
   attestedClient,
   clock,
@@ -17,9 +17,9 @@ import {
   NOW,
   SEED,
   testApp,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const listed = testApp('listed');
 let app: KmsApp | null = null;

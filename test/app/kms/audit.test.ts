@@ -5,10 +5,10 @@ import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } fr
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { lastReleases } from '../../../src/kms/audit/read-log.js';
-import { readSegment } from '../../../src/kms/audit/segment.js';
-import { verifyLog } from '../../../src/kms/audit/verify-log.js';
-import { dstack } from '../../support/bin/run-dstack.js';
+import { lastReleases } from '../../../src/kms/audit/read-log.ts';
+import { readSegment } from '../../../src/kms/audit/segment.ts';
+import { verifyLog } from '../../../src/kms/audit/verify-log.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
 import {
   attestedClient,
   clock,
@@ -18,12 +18,12 @@ import {
   machineOf,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { DSTACK, runKms } from '../../support/kms-process.js';
-import { Replica } from '../../support/kms/replica.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms, makeFirstRoot } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { DSTACK, runKms } from '../../support/kms-process.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms, makeFirstRoot } from '../../support/kms/first-root.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 

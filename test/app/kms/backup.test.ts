@@ -5,28 +5,28 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, afterEach, describe, expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import type { CommandIo } from '../../../src/cli/command-io.js';
-import { ownShare } from '../../../src/cli/kms/backup/inputs.js';
-import { restoreKms, type RestoreOptions } from '../../../src/cli/kms/backup/restore.js';
-import { verifyBackupFile } from '../../../src/cli/kms/backup/verify.js';
-import { hex, readHex } from '../../../src/lib/encoding/hex.js';
-import { generateAgeKey } from '../../../src/kms/backup/age.js';
-import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
-import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
-import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
-import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { createMachine, type MachineName } from '../../../src/simulator/machines.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
-import { dstack } from '../../support/bin/run-dstack.js';
+import { createKmsApp } from '../../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import type { CommandIo } from '../../../src/cli/command-io.ts';
+import { ownShare } from '../../../src/cli/kms/backup/inputs.ts';
+import { restoreKms, type RestoreOptions } from '../../../src/cli/kms/backup/restore.ts';
+import { verifyBackupFile } from '../../../src/cli/kms/backup/verify.ts';
+import { hex, readHex } from '../../../src/lib/encoding/hex.ts';
+import { generateAgeKey } from '../../../src/kms/backup/age.ts';
+import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.ts';
+import { sealBackup } from '../../../src/kms/backup/seal.ts';
+import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.ts';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.ts';
+import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.ts';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import { createMachine, type MachineName } from '../../../src/simulator/machines.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
 import {
   attestedClient,
   clock,
@@ -37,15 +37,15 @@ import {
   NOW,
   SEED,
   testApp,
-} from '../../support/development-kms.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { keyDirectory } from '../../support/key-directory.js';
-import { requireProgram } from '../../support/require-program.js';
-import { post, serving } from '../../support/kms/onboard-client.js';
-import { type Started, stopAll, stops } from '../../support/kms/replicas.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { eitherCall } from '../../support/kms/either-call.js';
+} from '../../support/development-kms.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { keyDirectory } from '../../support/key-directory.ts';
+import { requireProgram } from '../../support/require-program.ts';
+import { post, serving } from '../../support/kms/onboard-client.ts';
+import { type Started, stopAll, stops } from '../../support/kms/replicas.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { eitherCall } from '../../support/kms/either-call.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'holders-'));
 const at = (name: string): string => join(folder, name);

@@ -3,20 +3,20 @@ import { writeFileSync } from 'node:fs';
 import { Code, createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect-node';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
-import { type P256Key, randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { attestedCsr } from '../../../src/client/kms-cert-signer.js';
-import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRaClient } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../../../src/attestation/wire/strip.ts';
+import { type P256Key, randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { attestedCsr } from '../../../src/client/kms-cert-signer.ts';
+import { issuerOf } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRaClient } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
 import {
   attestedIdentity,
   clock,
@@ -26,10 +26,10 @@ import {
   machineOf,
   NOW,
   testApp,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { type ClientIdentity, TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { type ClientIdentity, TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 type Identity = NonNullable<ClientIdentity>;
 

@@ -3,21 +3,21 @@ import { rmSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { connect, createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
-import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { type CsrConfig, signCsr } from '../../../src/lib/x509/csr.js';
-import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
-import { issueAppLeaf } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { storedKeys } from '../../support/key-directory.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.ts';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { type CsrConfig, signCsr } from '../../../src/lib/x509/csr.ts';
+import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { issueAppLeaf } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { storedKeys } from '../../support/key-directory.ts';
 import {
   clock,
   configOf,
@@ -27,10 +27,10 @@ import {
   NOW,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { type HttpAnswer, TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { type HttpAnswer, TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const app = testApp('certified');
 const machine = machineOf(app);

@@ -2,12 +2,12 @@ import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { computeKmsMeasurement } from '../../../src/cli/fleet/machines/simulated-measurement.js';
-import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
-import { startTestChain } from '../../support/chain/test-chain.js';
-import { SEED } from '../../support/development-kms.js';
-import { post } from '../../support/kms/onboard-client.js';
-import { Replica } from '../../support/kms/replica.js';
+import { computeKmsMeasurement } from '../../../src/cli/fleet/machines/simulated-measurement.ts';
+import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { startTestChain } from '../../support/chain/test-chain.ts';
+import { SEED } from '../../support/development-kms.ts';
+import { post } from '../../support/kms/onboard-client.ts';
+import { Replica } from '../../support/kms/replica.ts';
 
 it('kmsInfo refuses a second root after a lost disk, and `kms check` fails beside another root', async () => {
   const { chain, kms: contract, settings, stop } = await startTestChain('old');

@@ -4,20 +4,20 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { runChainCommand } from '../../../src/cli/chain/command.js';
-import { APP_DEPLOYED } from '../../../src/cli/chain/contract-history.js';
-import { chainCommand } from '../../../src/cli/chain/definition.js';
-import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import { checkKms } from '../../../src/cli/kms/check/command.js';
-import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
-import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
-import { sentJson } from '../../../src/cli/shared/admin/prpc-messages.js';
-import { computeKmsMeasurement } from '../../../src/cli/fleet/machines/simulated-measurement.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
-import { runScript } from '../../support/chain/cast.js';
-import { startTestChain } from '../../support/chain/test-chain.js';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { runChainCommand } from '../../../src/cli/chain/command.ts';
+import { APP_DEPLOYED } from '../../../src/cli/chain/contract-history.ts';
+import { chainCommand } from '../../../src/cli/chain/definition.ts';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.ts';
+import { checkKms } from '../../../src/cli/kms/check/command.ts';
+import { tryPolicy } from '../../../src/cli/kms/check/policy.ts';
+import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.ts';
+import { sentJson } from '../../../src/cli/shared/admin/prpc-messages.ts';
+import { computeKmsMeasurement } from '../../../src/cli/fleet/machines/simulated-measurement.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { runScript } from '../../support/chain/cast.ts';
+import { startTestChain } from '../../support/chain/test-chain.ts';
 import {
   attestedClient,
   clock,
@@ -28,12 +28,12 @@ import {
   SEED,
   type TestApp,
   testApp,
-} from '../../support/development-kms.js';
-import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
-import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { Replica } from '../../support/kms/replica.js';
-import { withRemedies } from '../../../src/cli/remedies.js';
+} from '../../support/development-kms.ts';
+import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.ts';
+import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { withRemedies } from '../../../src/cli/remedies.ts';
 
 const DEVICE = createHash('sha256').update(developmentPpid(SEED)).digest('hex');
 const SOON = { timeout: 20_000 };

@@ -1,16 +1,16 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
-import { getKmsStatus } from '../../../src/cli/kms/administer.js';
-import { configuredHolders, confirmBackup, saveBackup } from '../../../src/cli/kms/backup/save.js';
-import { checkKms } from '../../../src/cli/kms/check/command.js';
-import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
-import { attestedClient, machineOf, testApp } from '../../support/development-kms.js';
-import { post } from '../../support/kms/onboard-client.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
-import { runShown } from '../../support/shown-command.js';
-import { typedCall } from '../../support/kms/either-call.js';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.ts';
+import { getKmsStatus } from '../../../src/cli/kms/administer.ts';
+import { configuredHolders, confirmBackup, saveBackup } from '../../../src/cli/kms/backup/save.ts';
+import { checkKms } from '../../../src/cli/kms/check/command.ts';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.ts';
+import { attestedClient, machineOf, testApp } from '../../support/development-kms.ts';
+import { post } from '../../support/kms/onboard-client.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
+import { runShown } from '../../support/shown-command.ts';
+import { typedCall } from '../../support/kms/either-call.ts';
 
 const APP = testApp('compared');
 const holder = async (name: string) => ({ name, recipient: await identityToRecipient(await generateX25519Identity()) });

@@ -1,15 +1,15 @@
 // spec/key-release.md section 7.3, with a running KMS and agent. The host picks the epochs that a boot asks for.
 import { X509Certificate } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { measuredAppEpoch } from '../../../src/attestation/evidence/app-epoch.js';
-import { fetchSealingKey } from '../../../src/client/sealing-key.js';
-import { seal } from '../../../src/lib/crypto/sealed-env/cipher.js';
-import { encodeEnvelope } from '../../../src/lib/crypto/sealed-env/envelope.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { PLATFORMS } from '../../support/any-platform.js';
-import { NOW } from '../../support/development-kms.js';
-import { verified } from '../../support/kms/callers.js';
-import { RunningApplication } from '../../support/kms/running-application.js';
+import { measuredAppEpoch } from '../../../src/attestation/evidence/app-epoch.ts';
+import { fetchSealingKey } from '../../../src/client/sealing-key.ts';
+import { seal } from '../../../src/lib/crypto/sealed-env/cipher.ts';
+import { encodeEnvelope } from '../../../src/lib/crypto/sealed-env/envelope.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { PLATFORMS } from '../../support/any-platform.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { verified } from '../../support/kms/callers.ts';
+import { RunningApplication } from '../../support/kms/running-application.ts';
 
 const LEAKED = expect.stringMatching(/(has|have) leaked/);
 const NO_KEYS = { GetKey: LEAKED, GetAppKey: LEAKED };

@@ -1,14 +1,14 @@
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
-import { testApp } from '../../support/development-kms.js';
-import { printed } from '../../support/kms/audit-files.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll } from '../../support/kms/replicas.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.ts';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { rollBackEpoch } from '../../../src/cli/kms/epochs.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { printed } from '../../support/kms/audit-files.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll } from '../../support/kms/replicas.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 const APP = testApp('logged');
 const containing = (text: string): unknown => expect.stringContaining(text);

@@ -2,17 +2,17 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { DstackKms } from '../../../src/client/index.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { certifiedRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.ts';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { DstackKms } from '../../../src/client/index.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { certifiedRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.ts';
 import {
   attestedClient,
   clock,
@@ -22,14 +22,14 @@ import {
   machineOf,
   NOW,
   type Workspace,
-} from '../../support/development-kms.js';
-import { keyDirectory } from '../../support/key-directory.js';
-import { openWindow } from '../../support/kms/admin-client.js';
-import { post } from '../../support/kms/onboard-client.js';
-import { keys as vectorKeys } from '../../support/kms/root-keys.js';
-import { PolicyService } from '../../support/policy-service.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
+} from '../../support/development-kms.ts';
+import { keyDirectory } from '../../support/key-directory.ts';
+import { openWindow } from '../../support/kms/admin-client.ts';
+import { post } from '../../support/kms/onboard-client.ts';
+import { keys as vectorKeys } from '../../support/kms/root-keys.ts';
+import { PolicyService } from '../../support/policy-service.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 /** Roots, application and keys of spec/key-release.md section 8. */
 const ROOTS = [

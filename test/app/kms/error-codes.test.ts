@@ -1,12 +1,12 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { hkdfSha256 } from '../../../src/lib/crypto/hkdf.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import type { CollateralGetter } from '../../../src/attestation/collateral.js';
-import { nitroImageHash } from '../../../src/attestation/evidence/measurements.js';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { hkdfSha256 } from '../../../src/lib/crypto/hkdf.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import type { CollateralGetter } from '../../../src/attestation/collateral.ts';
+import { nitroImageHash } from '../../../src/attestation/evidence/measurements.ts';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
 import {
   attestedClient,
   clock,
@@ -17,10 +17,10 @@ import {
   machineOf,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const listed = testApp('listed');
 const other = testApp('other');

@@ -1,10 +1,10 @@
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { clock, configOf, createWorkspace, machineOf, testApp, type Workspace } from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { clock, configOf, createWorkspace, machineOf, testApp, type Workspace } from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const machine = machineOf(testApp('kms'));
 let workspace: Workspace;

@@ -1,20 +1,20 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
-import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
-import { DstackKms } from '../../../src/client/dstack-kms.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { NO_SOURCES } from '../../../src/attestation/sources.js';
-import { DSTACK } from '../../support/bin/command.js';
-import { attestedClient, clock, machineOf, SEED, testApp } from '../../support/development-kms.js';
-import { keepGrowth, recordReleases } from '../../support/kms/record-releases.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
-import { tcpBalancer } from '../../support/tcp-balancer.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { saveLogs } from '../../../src/cli/audit/fetch-logs.ts';
+import { acknowledge } from '../../../src/cli/kms/acknowledge.ts';
+import { DstackKms } from '../../../src/client/dstack-kms.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { NO_SOURCES } from '../../../src/attestation/sources.ts';
+import { DSTACK } from '../../support/bin/command.ts';
+import { attestedClient, clock, machineOf, SEED, testApp } from '../../support/development-kms.ts';
+import { keepGrowth, recordReleases } from '../../support/kms/record-releases.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
+import { tcpBalancer } from '../../support/tcp-balancer.ts';
 
 afterEach(stopAll);
 

@@ -1,15 +1,15 @@
 // The machines here have genuine quotes, and the policy allows all that they claim. Only the image check can stop them.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex, readHex } from '../../../src/lib/encoding/hex.js';
-import { developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
-import { AWS_CONFIG, GCP_CONFIG, machineNamed } from '../../support/any-platform.js';
-import { plainBoot, SEPARATOR, withVtpm } from '../../support/attestation/with-vtpm.js';
-import { enclaveOf, IMAGE, launchMeasurements, machineOf, testApp } from '../../support/development-kms.js';
-import { app, naming, otherImage } from '../../support/kms/callers.js';
-import { everyMethod, kmsForEveryPlatform, RELEASED } from '../../support/kms/every-release.js';
+import { replayPcr } from '../../../src/attestation/tpm/pcrs.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex, readHex } from '../../../src/lib/encoding/hex.ts';
+import { developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.ts';
+import { AWS_CONFIG, GCP_CONFIG, machineNamed } from '../../support/any-platform.ts';
+import { plainBoot, SEPARATOR, withVtpm } from '../../support/attestation/with-vtpm.ts';
+import { enclaveOf, IMAGE, launchMeasurements, machineOf, testApp } from '../../support/development-kms.ts';
+import { app, naming, otherImage } from '../../support/kms/callers.ts';
+import { everyMethod, kmsForEveryPlatform, RELEASED } from '../../support/kms/every-release.ts';
 
 const UKI = sha256('a kernel image');
 const EXTRA = sha256('other code');

@@ -2,20 +2,20 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { certificateCheck } from '../../../src/attestation/verdict/certificate.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { runVerify } from '../../../src/cli/verify/command.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { EXTENSION_OID } from '../../../src/lib/x509/oids.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { GCP_CONFIG, machineNamed } from '../../support/any-platform.js';
-import { cleanups } from '../../support/cleanups.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { certificateCheck } from '../../../src/attestation/verdict/certificate.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { runVerify } from '../../../src/cli/verify/command.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { EXTENSION_OID } from '../../../src/lib/x509/oids.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { GCP_CONFIG, machineNamed } from '../../support/any-platform.ts';
+import { cleanups } from '../../support/cleanups.ts';
 import {
   attestedClient,
   clock,
@@ -27,14 +27,14 @@ import {
   SEED,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { bootstrapFirst } from '../../support/kms/first-root.js';
-import { openWindow } from '../../support/kms/admin-client.js';
-import { post, register, serving } from '../../support/kms/onboard-client.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { onSocket, startAgent } from '../../support/running-agent.js';
-import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
+} from '../../support/development-kms.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { bootstrapFirst } from '../../support/kms/first-root.ts';
+import { openWindow } from '../../support/kms/admin-client.ts';
+import { post, register, serving } from '../../support/kms/onboard-client.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { onSocket, startAgent } from '../../support/running-agent.ts';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.ts';
 
 // The dstack-cloud guides name an image after its kernel image, and their VM configuration says nothing else.
 

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
 import {
   APP_ID,
   bootRecordOf,
@@ -10,13 +10,13 @@ import {
   gpuEvent,
   machineWith,
   testGpus,
-} from '../../support/attestation/gpu-machine.js';
-import { everyPlatform } from '../../support/any-platform.js';
-import { attestedIdentity, clock, configOf, createWorkspace, IMAGE } from '../../support/development-kms.js';
-import { proofKeyIn } from '../../support/kms/proofs.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/attestation/gpu-machine.ts';
+import { everyPlatform } from '../../support/any-platform.ts';
+import { attestedIdentity, clock, configOf, createWorkspace, IMAGE } from '../../support/development-kms.ts';
+import { proofKeyIn } from '../../support/kms/proofs.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const RECORD = bootRecordOf(testGpus(2));
 const workspace = createWorkspace();

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { post } from '../../support/kms/onboard-client.js';
-import { Replica } from '../../support/kms/replica.js';
-import { start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { post } from '../../support/kms/onboard-client.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.ts';
 
 afterEach(stopAll);
 

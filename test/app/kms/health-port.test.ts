@@ -4,13 +4,13 @@ import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { clock, createWorkspace } from '../../support/development-kms.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { post, serving } from '../../support/kms/onboard-client.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { createKmsApp } from '../../../src/app/kms/kms.ts';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { clock, createWorkspace } from '../../support/development-kms.ts';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { post, serving } from '../../support/kms/onboard-client.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
 
 async function kmsWith(rpc: object = {}) {
   const workspace = createWorkspace();

@@ -1,19 +1,19 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { type Log, SILENT } from '../../../src/lib/log/log.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { bootedMachine } from '../../support/attestation/booted-machine.js';
-import { testApp } from '../../support/development-kms.js';
-import { snpGuest, tdxLiteGuest } from '../../support/images/small-image-guests.js';
-import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
-import { getKey, reconfigured, verifyingKms } from '../../support/images/verifying-kms.js';
-import { vector } from '../../support/vectors.js';
+import { type Log, SILENT } from '../../../src/lib/log/log.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { bootedMachine } from '../../support/attestation/booted-machine.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { snpGuest, tdxLiteGuest } from '../../support/images/small-image-guests.ts';
+import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.ts';
+import { getKey, reconfigured, verifyingKms } from '../../support/images/verifying-kms.ts';
+import { vector } from '../../support/vectors.ts';
 
 // Machines ask a KMS that has no list of images for a key.
 

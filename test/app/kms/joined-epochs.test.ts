@@ -1,14 +1,14 @@
 // What a replica learns with the keys of another.
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { hasLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { readK256Key } from '../../../src/kms/store/key-files.js';
-import { testApp } from '../../support/development-kms.js';
-import { post, serving } from '../../support/kms/onboard-client.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll, unattended } from '../../support/kms/replicas.js';
-import type { ListedRoot } from '../../support/kms/rotation.js';
-import { portOf } from '../../support/recorded-kms.js';
+import { hasLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { readK256Key } from '../../../src/kms/store/key-files.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { post, serving } from '../../support/kms/onboard-client.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll, unattended } from '../../support/kms/replicas.ts';
+import type { ListedRoot } from '../../support/kms/rotation.ts';
+import { portOf } from '../../support/recorded-kms.ts';
 
 const APP = testApp('application');
 

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, it } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
-import { storedKeys } from '../../support/key-directory.js';
-import { createWorkspace } from '../../support/development-kms.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.ts';
+import { storedKeys } from '../../support/key-directory.ts';
+import { createWorkspace } from '../../support/development-kms.ts';
 
 /** Number of races and of kills; `KEY_DIRECTORY_TRIALS=1000,200` runs the full measurement. */
 const [RACES = 0, KILLS = 0] = (process.env['KEY_DIRECTORY_TRIALS'] ?? '12,4').split(',').map(Number);

@@ -1,8 +1,8 @@
 // What a host can choose after a compromise, in the model of rotation. `World.boot` fails on compromised keys.
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Instance } from '../../support/model/guest.js';
-import { play, type Step } from '../../support/model/steps.js';
-import { World } from '../../support/model/world.js';
+import type { Instance } from '../../support/model/guest.ts';
+import { play, type Step } from '../../support/model/steps.ts';
+import { World } from '../../support/model/world.ts';
 
 const PINS = [0, 1].flatMap((root) => [0, 1].map((appEpoch): Step => ['hostPins', 'app', root, appEpoch]));
 

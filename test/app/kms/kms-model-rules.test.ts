@@ -1,17 +1,17 @@
 // One short sequence of the model for each rule of rotation. `play` checks all invariants after every step.
 import { rmSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { discardEpoch } from '../../../src/cli/kms/epochs.js';
-import { move, stay } from '../../../src/cli/policy/epochs.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { connected, hostOfRoot, leadsTo, USUAL_HOST } from '../../support/model/connection.js';
-import { PROBE } from '../../support/model/fleet.js';
-import type { Guest } from '../../support/model/guest.js';
-import { appIdOf, Machine } from '../../support/model/machine.js';
-import { versionOf } from '../../support/model/member.js';
-import { play, type Step } from '../../support/model/steps.js';
-import { type Cast, World } from '../../support/model/world.js';
-import { sampleOf } from '../../support/sample.js';
+import { discardEpoch } from '../../../src/cli/kms/epochs.ts';
+import { move, stay } from '../../../src/cli/policy/epochs.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { connected, hostOfRoot, leadsTo, USUAL_HOST } from '../../support/model/connection.ts';
+import { PROBE } from '../../support/model/fleet.ts';
+import type { Guest } from '../../support/model/guest.ts';
+import { appIdOf, Machine } from '../../support/model/machine.ts';
+import { versionOf } from '../../support/model/member.ts';
+import { play, type Step } from '../../support/model/steps.ts';
+import { type Cast, World } from '../../support/model/world.ts';
+import { sampleOf } from '../../support/sample.ts';
 
 const ROTATION: Step[] = [['prepare'], ['stay'], ['activateIfAdvised']];
 const ROOT_LEAK: Step[] = [['stealDirectory'], ['prepareAfterLeak'], ['activate']];

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { PROBE } from '../../support/model/fleet.js';
-import { type Arguments, play, type Step, type StepName } from '../../support/model/steps.js';
-import { type Cast, World } from '../../support/model/world.js';
+import { PROBE } from '../../support/model/fleet.ts';
+import { type Arguments, play, type Step, type StepName } from '../../support/model/steps.ts';
+import { type Cast, World } from '../../support/model/world.ts';
 
 // Steps of operators, accidents and thefts in any order, on real replicas (docs/design/testing.md). MODEL_RUNS and
 // MODEL_SEED make a longer or another run. A failure prints a cast and steps that `kms-model-rules.test.ts` can take.

@@ -1,11 +1,11 @@
 import * as fc from 'fast-check';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
-import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
-import { sealEnv } from '../../../src/client/seal-env.js';
-import { FileCalls } from '../../../src/kms/policy/webhook/file-calls.js';
-import { NOW } from '../../support/development-kms.js';
-import { stopAll } from '../../support/kms/replica.js';
-import { ID, LaggingFleet, type LagStep } from '../../support/model/lagging-fleet.js';
+import { rollBackEpoch } from '../../../src/cli/kms/epochs.ts';
+import { sealEnv } from '../../../src/client/seal-env.ts';
+import { FileCalls } from '../../../src/kms/policy/webhook/file-calls.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { stopAll } from '../../support/kms/replica.ts';
+import { ID, LaggingFleet, type LagStep } from '../../support/model/lagging-fleet.ts';
 
 const RUNS = Number(process.env['MODEL_RUNS'] ?? 3);
 const SEED = Number(process.env['MODEL_SEED'] ?? 1);

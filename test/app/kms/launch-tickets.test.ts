@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { signCsr } from '../../../src/lib/x509/csr.js';
-import { everyPlatform } from '../../support/any-platform.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { signCsr } from '../../../src/lib/x509/csr.ts';
+import { everyPlatform } from '../../support/any-platform.ts';
 import {
   attestedClient,
   clock,
@@ -14,10 +14,10 @@ import {
   IMAGE,
   machineOf,
   testApp,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import type { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import type { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 /** The ticket of notes/epochs.md section 10, and its hash there. */
 const TICKET = 't'.repeat(32);

@@ -3,11 +3,11 @@ import { cpSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.ts';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
 
 const TOKEN = 'the token of the administrators';
 

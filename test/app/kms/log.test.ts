@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
 import {
   attestedClient,
   clock,
@@ -9,9 +9,9 @@ import {
   IMAGE,
   machineOf,
   testApp,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const listed = testApp('listed');
 const debug = machineOf(listed, { tdAttributes: Uint8Array.of(1, 0, 0, 0x10, 0, 0, 0, 0) });

@@ -2,11 +2,11 @@ import { readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { X509Certificate } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { bootstrapReportData } from '../../../src/lib/crypto/report-data.js';
-import { hex, unhex } from '../../support/vectors.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import type { KmsOverrides } from '../../../src/app/kms/services.js';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { bootstrapReportData } from '../../../src/lib/crypto/report-data.ts';
+import { hex, unhex } from '../../support/vectors.ts';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import type { KmsOverrides } from '../../../src/app/kms/services.ts';
 import {
   attestedClient,
   clock,
@@ -15,13 +15,13 @@ import {
   machineOf,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { post, register, serving } from '../../support/kms/onboard-client.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { attestationIn } from '../../support/attestation/certificate-evidence.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { readSpecialUsage } from '../../../src/lib/x509/dstack-extensions.js';
+} from '../../support/development-kms.ts';
+import { post, register, serving } from '../../support/kms/onboard-client.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { attestationIn } from '../../support/attestation/certificate-evidence.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { readSpecialUsage } from '../../../src/lib/x509/dstack-extensions.ts';
 
 const running: KmsApp[] = [];
 afterEach(async () => {

@@ -1,12 +1,12 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { type Platform, PLATFORMS } from '../../../src/attestation/tee-variant.js';
-import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
-import { machineNamed } from '../../support/any-platform.js';
-import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
-import { machineOf } from '../../support/development-kms.js';
-import { app, otherImage } from '../../support/kms/callers.js';
-import { everyMethod, kmsForEveryPlatform, RELEASED } from '../../support/kms/every-release.js';
+import { type Platform, PLATFORMS } from '../../../src/attestation/tee-variant.ts';
+import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.ts';
+import { machineNamed } from '../../support/any-platform.ts';
+import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.ts';
+import { machineOf } from '../../support/development-kms.ts';
+import { app, otherImage } from '../../support/kms/callers.ts';
+import { everyMethod, kmsForEveryPlatform, RELEASED } from '../../support/kms/every-release.ts';
 
 const machineOn = (platform: Platform) => machineNamed(MACHINE_KINDS[platform].machine, app);
 const inProject = (project: string | null) =>

@@ -1,21 +1,21 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
-import { checkAgent } from '../../../src/cli/config/rehearse-agent.js';
-import { measureImage } from '../../../src/cli/image/measure.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { type AgentDirectory, createAgentDirectory } from '../../support/agent-directory.js';
-import { IMAGE, project } from '../../support/cli/project.js';
-import { configOf, createWorkspace, SEED } from '../../support/development-kms.js';
-import { hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
-import { openWindow } from '../../support/kms/admin-client.js';
-import { post, serving } from '../../support/kms/onboard-client.js';
-import { stopAll, stops } from '../../support/kms/replicas.js';
-import { portOf } from '../../support/recorded-kms.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { createKmsApp } from '../../../src/app/kms/kms.ts';
+import { checkAgent } from '../../../src/cli/config/rehearse-agent.ts';
+import { measureImage } from '../../../src/cli/image/measure.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { type AgentDirectory, createAgentDirectory } from '../../support/agent-directory.ts';
+import { IMAGE, project } from '../../support/cli/project.ts';
+import { configOf, createWorkspace, SEED } from '../../support/development-kms.ts';
+import { hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.ts';
+import { openWindow } from '../../support/kms/admin-client.ts';
+import { post, serving } from '../../support/kms/onboard-client.ts';
+import { stopAll, stops } from '../../support/kms/replicas.ts';
+import { portOf } from '../../support/recorded-kms.ts';
 
 afterEach(stopAll);
 

@@ -1,12 +1,12 @@
 // spec/key-release.md section 5.4, judged by what a running KMS releases.
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { attestationOf } from '../../../src/attester/device-source.js';
-import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { clock, NOW } from '../../support/development-kms.js';
-import { RunningApplication } from '../../support/kms/running-application.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { attestationOf } from '../../../src/attester/device-source.ts';
+import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { clock, NOW } from '../../support/development-kms.ts';
+import { RunningApplication } from '../../support/kms/running-application.ts';
 
 const keys = (outcome: unknown) => ({ GetKey: outcome, GetAppKey: outcome });
 const all = (outcome: unknown) => ({ ...keys(outcome), IssueSvid: outcome, IssueJwtSvid: outcome });

@@ -1,10 +1,10 @@
 import { afterAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { type Log, SILENT } from '../../../src/lib/log/log.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { type Log, SILENT } from '../../../src/lib/log/log.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.ts';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.ts';
 import {
   attestedClient,
   clock,
@@ -13,9 +13,9 @@ import {
   IMAGE,
   SEED,
   testApp,
-} from '../../support/development-kms.js';
-import { everyPlatform, GCP_CONFIG, machineNamed, PLATFORMS } from '../../support/any-platform.js';
-import { portOf } from '../../support/recorded-kms.js';
+} from '../../support/development-kms.ts';
+import { everyPlatform, GCP_CONFIG, machineNamed, PLATFORMS } from '../../support/any-platform.ts';
+import { portOf } from '../../support/recorded-kms.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const app = testApp('on any platform');

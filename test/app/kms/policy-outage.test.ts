@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { RECORDED_AT, recordedCore, recordedKeyDirectory } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { Replica } from '../../support/kms/replica.js';
+import { RECORDED_AT, recordedCore, recordedKeyDirectory } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { Replica } from '../../support/kms/replica.ts';
 
 it('public calls say that the policy service gave no answer, without naming it', async () => {
   // It names no root, lacks the fields of GetMeta, and answers about an unregistered application as upstream's does.

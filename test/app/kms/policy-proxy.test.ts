@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { revoke } from '../../../src/cli/policy/command.js';
-import { renumber } from '../../../src/cli/policy/renumber.js';
-import { MAX_REVISION, SEEN_HEADER } from '../../../src/kms/authorization/revision.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.js';
+import { revoke } from '../../../src/cli/policy/command.ts';
+import { renumber } from '../../../src/cli/policy/renumber.ts';
+import { MAX_REVISION, SEEN_HEADER } from '../../../src/kms/authorization/revision.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { checkKms } from '../../../src/cli/kms/check/command.js';
-import { allow, revoke } from '../../../src/cli/policy/command.js';
-import { renumber } from '../../../src/cli/policy/renumber.js';
-import { generateAgeKey } from '../../../src/kms/backup/age.js';
-import { readBackup } from '../../../src/kms/backup/backup-file.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { linesOf } from '../../support/kms/audit-files.js';
-import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.js';
+import { checkKms } from '../../../src/cli/kms/check/command.ts';
+import { allow, revoke } from '../../../src/cli/policy/command.ts';
+import { renumber } from '../../../src/cli/policy/renumber.ts';
+import { generateAgeKey } from '../../../src/kms/backup/age.ts';
+import { readBackup } from '../../../src/kms/backup/backup-file.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { linesOf } from '../../support/kms/audit-files.ts';
+import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.ts';
 
 const revokeIn = (policy: string) => revoke(undefined, { policy, json: true, appId: hex(REVOKED.appId) });
 

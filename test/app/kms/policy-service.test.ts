@@ -1,12 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
-import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
-import { PolicyService } from '../../support/policy-service.js';
-import { openWindow } from '../../support/kms/admin-client.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.ts';
+import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.ts';
+import { PolicyService } from '../../support/policy-service.ts';
+import { openWindow } from '../../support/kms/admin-client.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 /** The ticket of notes/epochs.md section 10, and its hashes there. */
 const TICKET = 't'.repeat(32);

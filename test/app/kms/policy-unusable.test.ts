@@ -2,13 +2,13 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
-import { allow, revoke } from '../../../src/cli/policy/command.js';
-import { renumber } from '../../../src/cli/policy/renumber.js';
-import { generateAgeKey } from '../../../src/kms/backup/age.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.js';
-import type { Replica } from '../../support/kms/replica.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { allow, revoke } from '../../../src/cli/policy/command.ts';
+import { renumber } from '../../../src/cli/policy/renumber.ts';
+import { generateAgeKey } from '../../../src/kms/backup/age.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.ts';
+import type { Replica } from '../../support/kms/replica.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 const holders = await Promise.all(
   ['alice', 'bob'].map(async (name) => ({ name, recipient: (await generateAgeKey()).recipient })),

@@ -4,13 +4,13 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { completedConfig } from '../../support/kms/completed-config.js';
-import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { completedConfig } from '../../support/kms/completed-config.ts';
+import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 /** Number of requests to the policy service, by path. */
 const asked = new Map<string, number>();

@@ -6,13 +6,13 @@ import { join } from 'node:path';
 import { createClient } from '@connectrpc/connect';
 import { createGrpcTransport } from '@connectrpc/connect-node';
 import { afterEach, describe, expect, it } from 'vitest';
-import { Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { configOf, createWorkspace, NOW } from '../../support/development-kms.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.ts';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { configOf, createWorkspace, NOW } from '../../support/development-kms.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {

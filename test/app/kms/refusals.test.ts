@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { everyPlatform, machineNamed, PLATFORMS } from '../../support/any-platform.js';
-import { dstack } from '../../support/bin/run-dstack.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { everyPlatform, machineNamed, PLATFORMS } from '../../support/any-platform.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
 import {
   attestedClient,
   clock,
@@ -15,13 +15,13 @@ import {
   machineOf,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { platformOf } from '../../../src/attestation/tee-variant.js';
-import { verified } from '../../support/kms/callers.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { bootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { platformOf } from '../../../src/attestation/tee-variant.ts';
+import { verified } from '../../support/kms/callers.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const EMPTY_POLICY = `{
   "osImages": [],

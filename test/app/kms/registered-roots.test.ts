@@ -1,13 +1,13 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterEach, expect, it } from 'vitest';
-import { saveBackup } from '../../../src/cli/kms/backup/save.js';
-import { discardEpoch } from '../../../src/cli/kms/epochs.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { testApp } from '../../support/development-kms.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll } from '../../support/kms/replicas.js';
-import { chainGovernance } from '../../support/kms/rotation.js';
+import { saveBackup } from '../../../src/cli/kms/backup/save.ts';
+import { discardEpoch } from '../../../src/cli/kms/epochs.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll } from '../../support/kms/replicas.ts';
+import { chainGovernance } from '../../support/kms/rotation.ts';
 
 const APP = testApp('registered');
 const containing = (text: string): unknown => expect.stringContaining(text);

@@ -2,13 +2,13 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { completedConfig } from '../../support/kms/completed-config.js';
-import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { NOBODY } from '../../../src/kms/policy/webhook/webhook-generation.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { SETTLED } from '../../support/kms/numbered-policy.js';
-import { Replica } from '../../support/kms/replica.js';
+import { completedConfig } from '../../support/kms/completed-config.ts';
+import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { NOBODY } from '../../../src/kms/policy/webhook/webhook-generation.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { SETTLED } from '../../support/kms/numbered-policy.ts';
+import { Replica } from '../../support/kms/replica.ts';
 
 /** Another party's service with only the older calls, so that a KMS has no epochs to ask for. It allows everybody. */
 async function numberingService() {

@@ -3,13 +3,13 @@ import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { attestedClient, machineOf } from '../../support/development-kms.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
-import { chainGovernance, fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { sampleOf } from '../../support/sample.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { attestedClient, machineOf } from '../../support/development-kms.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
+import { chainGovernance, fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { sampleOf } from '../../support/sample.ts';
 
 /** A key directory of version 0.1.0, its application, and the key `a` that that version gave it (stored.txt). */
 const RELEASE = join(import.meta.dirname, '../../vectors/releases/0.1.0/stored.tar.gz');

@@ -1,15 +1,15 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { reloadKms } from '../../../src/cli/kms/administer.js';
-import { listEpochs, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { testApp } from '../../support/development-kms.js';
-import { post, serving } from '../../support/kms/onboard-client.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
-import { stopAll } from '../../support/kms/replicas.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { reloadKms } from '../../../src/cli/kms/administer.ts';
+import { listEpochs, rollBackEpoch } from '../../../src/cli/kms/epochs.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { post, serving } from '../../support/kms/onboard-client.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
+import { stopAll } from '../../support/kms/replicas.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 const [APP, OTHER] = [testApp('remembered'), testApp('other')];
 const RECORD = ['keys', 'served-epochs.json'];

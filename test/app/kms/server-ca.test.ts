@@ -4,15 +4,15 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { afterEach, expect, it } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { printServerCa } from '../../../src/cli/kms/server-ca.js';
-import { verifiedServerCa } from '../../../src/lib/x509/server-ca.js';
-import type { CommandIo } from '../../../src/cli/command-io.js';
-import { impostor, kmsWithAgent, LATER_NAME } from '../../support/kms/later-replica.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll } from '../../support/kms/replicas.js';
-import { requireProgram } from '../../support/require-program.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { printServerCa } from '../../../src/cli/kms/server-ca.ts';
+import { verifiedServerCa } from '../../../src/lib/x509/server-ca.ts';
+import type { CommandIo } from '../../../src/cli/command-io.ts';
+import { impostor, kmsWithAgent, LATER_NAME } from '../../support/kms/later-replica.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll } from '../../support/kms/replicas.ts';
+import { requireProgram } from '../../support/require-program.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 afterEach(stopAll);
 

@@ -2,20 +2,20 @@ import { randomBytes } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
-import { verifySessionEvidence } from '../../../src/attestation/ra-tls/session.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { ScaleWriter } from '../../../src/lib/encoding/scale-write.js';
-import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { signCsr } from '../../../src/lib/x509/csr.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.ts';
+import { verifySessionEvidence } from '../../../src/attestation/ra-tls/session.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { ScaleWriter } from '../../../src/lib/encoding/scale-write.ts';
+import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { signCsr } from '../../../src/lib/x509/csr.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
 import {
   attestedIdentity,
   clock,
@@ -26,11 +26,11 @@ import {
   SEED,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { type Relay, startRelay } from '../../support/relay.js';
-import { type Dialect, openSession, sessionEvidence, type SessionClient } from '../../support/session-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { type Relay, startRelay } from '../../support/relay.ts';
+import { type Dialect, openSession, sessionEvidence, type SessionClient } from '../../support/session-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const app = testApp('bound');
 const other = testApp('other');

@@ -1,14 +1,14 @@
 // spec/api.md section 2.3.
 import { afterEach, expect, it, onTestFinished } from 'vitest';
-import { toWireError } from '../../../src/http/error-map.js';
-import { upstreamStatus } from '../../../src/kms/handlers/statuses.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { attestedClient, machineOf, testApp } from '../../support/development-kms.js';
-import { RELEASING } from '../../support/kms/releasing-methods.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
-import { openSession } from '../../support/session-client.js';
+import { toWireError } from '../../../src/http/error-map.ts';
+import { upstreamStatus } from '../../../src/kms/handlers/statuses.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { attestedClient, machineOf, testApp } from '../../support/development-kms.ts';
+import { RELEASING } from '../../support/kms/releasing-methods.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
+import { openSession } from '../../support/session-client.ts';
 
 const [LISTED, OTHER] = [testApp('listed'), testApp('other')];
 

@@ -1,21 +1,21 @@
 // A twin is a boot on the same processor that the policy refuses. It has copied the attested TLS key of the listed machine.
 import { randomBytes, sign } from 'node:crypto';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { ANY_TCB, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import type { CollateralGetter } from '../../../src/attestation/collateral.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { createKmsClient } from '../../../src/client/kms-client.js';
-import { proveWith } from '../../../src/client/prove.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { seededKey } from '../../../src/simulator/seeded-keys.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { attestedIdentity, clock, IMAGE, machineOf, NOW, SEED, testApp } from '../../support/development-kms.js';
-import { verified, verifierOf } from '../../support/kms/callers.js';
-import { proofKeyIn } from '../../support/kms/proofs.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
-import { openSession, sessionEvidence } from '../../support/session-client.js';
+import { ANY_TCB, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import type { CollateralGetter } from '../../../src/attestation/collateral.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { bootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { createKmsClient } from '../../../src/client/kms-client.ts';
+import { proveWith } from '../../../src/client/prove.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { seededKey } from '../../../src/simulator/seeded-keys.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { attestedIdentity, clock, IMAGE, machineOf, NOW, SEED, testApp } from '../../support/development-kms.ts';
+import { verified, verifierOf } from '../../support/kms/callers.ts';
+import { proofKeyIn } from '../../support/kms/proofs.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
+import { openSession, sessionEvidence } from '../../support/session-client.ts';
 
 const APP = testApp('twins');
 

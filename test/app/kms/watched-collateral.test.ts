@@ -1,18 +1,18 @@
 // A KMS that fetches its collateral. The table of ends, in ../endings.test.ts, gives it a file.
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { gcpUkiDigest } from '../../../src/attestation/launch/gcp-kernel.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { StoredRevocations } from '../../../src/verifier/collateral/stored-revocations.js';
-import { GCP_CONFIG } from '../../support/any-platform.js';
-import { IMAGE, NOW, SEED } from '../../support/development-kms.js';
-import { DAY, metricsOf } from '../../support/endings/scene.js';
-import { APP, keyFor, vendorKms, week } from '../../support/endings/vendors.js';
-import { startFakeServer } from '../../support/http-fake.js';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { gcpUkiDigest } from '../../../src/attestation/launch/gcp-kernel.ts';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.ts';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { StoredRevocations } from '../../../src/verifier/collateral/stored-revocations.ts';
+import { GCP_CONFIG } from '../../support/any-platform.ts';
+import { IMAGE, NOW, SEED } from '../../support/development-kms.ts';
+import { DAY, metricsOf } from '../../support/endings/scene.ts';
+import { APP, keyFor, vendorKms, week } from '../../support/endings/vendors.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
 
 const SETTLED = { timeout: 20_000, interval: 100 };
 

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { SILENT } from '../../../src/lib/log/log.js';
+import { SILENT } from '../../../src/lib/log/log.ts';
 import {
   identityOf,
   RECORDED_AT,
@@ -10,12 +10,12 @@ import {
   recordedKeyDirectory,
   vectorText,
   recordedClient,
-} from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { developmentChipId } from '../../../src/simulator/snp/snp-machine.js';
-import { attestedClient, SEED } from '../../support/development-kms.js';
-import { app, snp } from '../../support/kms/callers.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
+} from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { developmentChipId } from '../../../src/simulator/snp/snp-machine.ts';
+import { attestedClient, SEED } from '../../support/development-kms.ts';
+import { app, snp } from '../../support/kms/callers.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
 
 interface RecordedWebhookCall {
   readonly method: string;

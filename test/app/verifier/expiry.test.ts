@@ -1,10 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { NOW, SEED } from '../../support/development-kms.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { attestationOf, machineOn } from '../../support/verifier/machines.js';
-import { startTestVerifier } from '../../support/verifier/running-verifier.js';
-import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.js';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { NOW, SEED } from '../../support/development-kms.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { attestationOf, machineOn } from '../../support/verifier/machines.ts';
+import { startTestVerifier } from '../../support/verifier/running-verifier.ts';
+import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.ts';
 
 it('is undecided from the moment at which its collateral ends during an outage', async () => {
   const pccs = await startFakeServer();

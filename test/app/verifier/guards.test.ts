@@ -3,17 +3,17 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { Code } from '@connectrpc/connect';
 import { expect, it, onTestFinished } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { MAX_REQUEST_BYTES } from '../../../src/verifier/handlers/verifier.js';
-import { clock, IMAGE, NOW, SEED } from '../../support/development-kms.js';
-import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
-import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.js';
-import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.js';
-import { startTestVerifier } from '../../support/verifier/running-verifier.js';
-import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { MAX_REQUEST_BYTES } from '../../../src/verifier/handlers/verifier.ts';
+import { clock, IMAGE, NOW, SEED } from '../../support/development-kms.ts';
+import { type FakeServer, startFakeServer } from '../../support/http-fake.ts';
+import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.ts';
+import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.ts';
+import { startTestVerifier } from '../../support/verifier/running-verifier.ts';
+import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.ts';
 
 async function fakeServer(): Promise<FakeServer> {
   const server = await startFakeServer();

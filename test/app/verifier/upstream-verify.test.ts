@@ -1,14 +1,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.js';
-import { archiveOf, hashOf, published, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.js';
-import { reconfigured } from '../../support/images/verifying-kms.js';
-import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.js';
-import { startTestVerifier } from '../../support/verifier/running-verifier.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.ts';
+import { archiveOf, hashOf, published, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.ts';
+import { reconfigured } from '../../support/images/verifying-kms.ts';
+import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.ts';
+import { startTestVerifier } from '../../support/verifier/running-verifier.ts';
 
 it('/health answers as upstream does', async () => {
   const { url } = await startTestVerifier();

@@ -1,18 +1,18 @@
 import { describe, expect, it } from 'vitest';
-import { appraise, judge } from '../../../src/attestation/appraisal/appraise.js';
-import { ANY_MEASUREMENT, type AppraisalPolicy, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { type TcbFinding, tcbClaims } from '../../../src/attestation/appraisal/tcb.js';
-import { appInfo } from '../../../src/attestation/evidence/measurements.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { appraise, judge } from '../../../src/attestation/appraisal/appraise.ts';
+import { ANY_MEASUREMENT, type AppraisalPolicy, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { type TcbFinding, tcbClaims } from '../../../src/attestation/appraisal/tcb.ts';
+import { appInfo } from '../../../src/attestation/evidence/measurements.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
 import {
   evidenceCertificates,
   evidenceCollateral,
   evidenceIndex,
   evidenceRoots,
-} from '../../support/attestation/evidence-index.js';
-import { hex, vector } from '../../support/vectors.js';
+} from '../../support/attestation/evidence-index.ts';
+import { hex, vector } from '../../support/vectors.ts';
 
 const verified = (file: string) =>
   verifyAttestation(decodeAttestation(vector(`evidence/${file}`)), {

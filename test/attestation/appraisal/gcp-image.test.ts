@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { checkGcpImage } from '../../../src/attestation/appraisal/gcp-image.js';
-import { GCP_FIRMWARE_PCR0, knownImages, type Launch } from '../../../src/attestation/appraisal/known-images.js';
-import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex, readHex } from '../../../src/lib/encoding/hex.js';
-import { plainBoot, SEPARATOR } from '../../support/attestation/with-vtpm.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { checkGcpImage } from '../../../src/attestation/appraisal/gcp-image.ts';
+import { GCP_FIRMWARE_PCR0, knownImages, type Launch } from '../../../src/attestation/appraisal/known-images.ts';
+import { replayPcr } from '../../../src/attestation/tpm/pcrs.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex, readHex } from '../../../src/lib/encoding/hex.ts';
+import { plainBoot, SEPARATOR } from '../../support/attestation/with-vtpm.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const UKI = sha256('a kernel image');
 const register = (digit: number): string => String(digit).repeat(96);

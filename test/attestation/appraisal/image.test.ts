@@ -1,21 +1,21 @@
 import { describe, expect, it } from 'vitest';
-import { checkImage } from '../../../src/attestation/appraisal/image.js';
+import { checkImage } from '../../../src/attestation/appraisal/image.ts';
 import {
   GCP_FIRMWARE_PCR0,
   type ImageRules,
   knownImages,
   type Launch,
   NO_KNOWN_IMAGES,
-} from '../../../src/attestation/appraisal/known-images.js';
-import type { NamedImage } from '../../../src/attestation/appraisal/named-image.js';
-import { shownBootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { SeenImages } from '../../../src/kms/admission/seen-images.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { plainBoot, SEPARATOR } from '../../support/attestation/with-vtpm.js';
-import { gcp, nitro, nitroTpm, rulesOf, snp, tdx, verified } from '../../support/kms/callers.js';
-import { hex, unhex } from '../../support/vectors.js';
+} from '../../../src/attestation/appraisal/known-images.ts';
+import type { NamedImage } from '../../../src/attestation/appraisal/named-image.ts';
+import { shownBootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { SeenImages } from '../../../src/kms/admission/seen-images.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { plainBoot, SEPARATOR } from '../../support/attestation/with-vtpm.ts';
+import { gcp, nitro, nitroTpm, rulesOf, snp, tdx, verified } from '../../support/kms/callers.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 
 const [onTdx, onGcp, enclave, onNitroTpm, onSnp] = [
   await verified(tdx()),

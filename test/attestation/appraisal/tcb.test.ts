@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { graceOutlook } from '../../../src/attestation/appraisal/tcb-outlook.js';
-import { graceEnd, tcbClaims } from '../../../src/attestation/appraisal/tcb.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { graceOutlook } from '../../../src/attestation/appraisal/tcb-outlook.ts';
+import { graceEnd, tcbClaims } from '../../../src/attestation/appraisal/tcb.ts';
 
 const day = (date: string): number => Date.parse(date) / 1000;
 const POLICY = { ...STRICT_POLICY, tcbGraceSeconds: 86_400 };

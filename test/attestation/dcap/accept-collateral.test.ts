@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { acceptCollateral, isOlder } from '../../../src/attestation/dcap/accept-collateral.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { developmentCertificate } from '../../../src/simulator/development-certificate.js';
-import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { acceptCollateral, isOlder } from '../../../src/attestation/dcap/accept-collateral.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { developmentCertificate } from '../../../src/simulator/development-certificate.ts';
+import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.ts';
 
 const options = { root: pki.root, now: NOW };
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import type { QuoteVerdict } from '../../../src/attestation/dcap/verify-quote.js';
-import { certificate, extension, pem } from '../../support/mini-ca.js';
+import type { QuoteVerdict } from '../../../src/attestation/dcap/verify-quote.ts';
+import { certificate, extension, pem } from '../../support/mini-ca.ts';
 import {
   BASE_MODULE,
   isvLevel,
@@ -11,7 +11,7 @@ import {
   PPID,
   root,
   tcbSigner,
-} from '../../support/attestation/mini-platform.js';
+} from '../../support/attestation/mini-platform.ts';
 import {
   attributes,
   carrying,
@@ -21,7 +21,7 @@ import {
   setByte,
   svns,
   verify,
-} from '../../support/attestation/quote-case.js';
+} from '../../support/attestation/quote-case.ts';
 
 const rootAgain = certificate({ subject: root.subject, key: root.key, serial: 99, extensions: [extension.ca()] });
 const leafOfOtherModel = certificate({

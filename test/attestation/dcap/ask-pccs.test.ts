@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { requestCollateral } from '../../../src/attestation/dcap/ask-pccs.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
-import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { certificate, testKey } from '../../support/mini-ca.js';
-import { signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import { requestCollateral } from '../../../src/attestation/dcap/ask-pccs.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.ts';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { certificate, testKey } from '../../support/mini-ca.ts';
+import { signedCollateral, WANTED } from '../../support/signed-collateral.ts';
 
 const PCCS = 'http://pccs.invalid';
 const collateral = signedCollateral();

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { integer } from '../../support/der.js';
-import { certificate, crl, extension, pem, testKey } from '../../support/mini-ca.js';
-import { NOW, pckCa, pckExtension, pckLeaf, root } from '../../support/attestation/mini-platform.js';
-import { carrying, type Case, type Outcome, outcomeOf } from '../../support/attestation/quote-case.js';
+import { integer } from '../../support/der.ts';
+import { certificate, crl, extension, pem, testKey } from '../../support/mini-ca.ts';
+import { NOW, pckCa, pckExtension, pckLeaf, root } from '../../support/attestation/mini-platform.ts';
+import { carrying, type Case, type Outcome, outcomeOf } from '../../support/attestation/quote-case.ts';
 
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 

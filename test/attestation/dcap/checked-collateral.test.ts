@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.js';
-import { attestationKeys } from '../../../src/attestation/dcap/certified-attestation-key.js';
-import { checkedChains } from '../../../src/attestation/dcap/pck-chain.js';
-import { verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { verifyQuote } from '../../support/attestation/verify-quote.js';
-import { certificate, crl, pem, testKey } from '../../support/mini-ca.js';
+import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.ts';
+import { attestationKeys } from '../../../src/attestation/dcap/certified-attestation-key.ts';
+import { checkedChains } from '../../../src/attestation/dcap/pck-chain.ts';
+import { verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { verifyQuote } from '../../support/attestation/verify-quote.ts';
+import { certificate, crl, pem, testKey } from '../../support/mini-ca.ts';
 import {
   attestationKey,
   collateral,
@@ -15,7 +15,7 @@ import {
   pckLeaf,
   quote,
   root,
-} from '../../support/attestation/mini-platform.js';
+} from '../../support/attestation/mini-platform.ts';
 
 const options = { root: root.der, now: NOW };
 const NEXT_UPDATE = Date.parse('2027-02-14T00:00:00Z') / 1000;

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
+import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
 
 describe('collateralJson', () => {
   it('is read back to the same collateral', () => {

@@ -1,24 +1,24 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { CollateralRequest } from '../../../src/attestation/collateral.js';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { jsonMemberText } from '../../../src/lib/encoding/json-member.js';
+import type { CollateralRequest } from '../../../src/attestation/collateral.ts';
+import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { jsonMemberText } from '../../../src/lib/encoding/json-member.ts';
 import {
   assembleCollateral,
   pccsBase,
   pccsTargets,
   rootCrlLocation,
-} from '../../../src/attestation/dcap/pccs-answers.js';
-import type { PccsAnswer, PccsAnswers } from '../../../src/attestation/dcap/pccs-answers.js';
-import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.js';
-import { isRecordingText, parseRecording, recordingJson } from '../../../src/attestation/recording.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { verifyQuote } from '../../support/attestation/verify-quote.js';
-import { hex, unhex, vectorText } from '../../support/vectors.js';
-import { collateral, NOW, quote, root, tcbSigner } from '../../support/attestation/mini-platform.js';
+} from '../../../src/attestation/dcap/pccs-answers.ts';
+import type { PccsAnswer, PccsAnswers } from '../../../src/attestation/dcap/pccs-answers.ts';
+import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.ts';
+import { isRecordingText, parseRecording, recordingJson } from '../../../src/attestation/recording.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { verifyQuote } from '../../support/attestation/verify-quote.ts';
+import { hex, unhex, vectorText } from '../../support/vectors.ts';
+import { collateral, NOW, quote, root, tcbSigner } from '../../support/attestation/mini-platform.ts';
 
 /** Created once, because ECDSA signatures differ each time. */
 const GIVEN = collateral();

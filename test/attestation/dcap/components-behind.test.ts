@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
-import { platformBehind } from '../../../src/attestation/dcap/components-behind.js';
-import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
-import { judgeEvidence } from '../../../src/attestation/index.js';
-import { NO_SOURCES } from '../../../src/attestation/sources.js';
-import { parseQuote, type TdReport } from '../../../src/attestation/tdx/quote.js';
-import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
-import { tdxHost } from '../../support/attestation/tdx-hosts.js';
-import { verifyQuote } from '../../support/attestation/verify-quote.js';
-import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
+import { platformBehind } from '../../../src/attestation/dcap/components-behind.ts';
+import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.ts';
+import { judgeEvidence } from '../../../src/attestation/index.ts';
+import { NO_SOURCES } from '../../../src/attestation/sources.ts';
+import { parseQuote, type TdReport } from '../../../src/attestation/tdx/quote.ts';
+import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.ts';
+import { tdxHost } from '../../support/attestation/tdx-hosts.ts';
+import { verifyQuote } from '../../support/attestation/verify-quote.ts';
+import { NOW, pki, signedCollateral } from '../../support/signed-collateral.ts';
 
 const { quote } = tdxHost(5);
 const tcbDate = '2025-01-01T00:00:00Z';

@@ -1,17 +1,17 @@
 import { QuoteVerifier } from '@phala/dcap-qvl';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
-import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { DstackError } from '../../../src/lib/errors/base.js';
-import { evidenceCollateral, evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
-import { verifyQuote } from '../../support/attestation/verify-quote.js';
-import { hex, vector } from '../../support/vectors.js';
-import { remark } from '../../support/remark.js';
-import { differentialCases } from '../../support/attestation/differential-cases.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.ts';
+import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { DstackError } from '../../../src/lib/errors/base.ts';
+import { evidenceCollateral, evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.ts';
+import { verifyQuote } from '../../support/attestation/verify-quote.ts';
+import { hex, vector } from '../../support/vectors.ts';
+import { remark } from '../../support/remark.ts';
+import { differentialCases } from '../../support/attestation/differential-cases.ts';
 import {
   collateral,
   isvLevel,
@@ -21,7 +21,7 @@ import {
   quote,
   root,
   tcbInfo,
-} from '../../support/attestation/mini-platform.js';
+} from '../../support/attestation/mini-platform.ts';
 
 function theirs(bytes: Uint8Array, given: QuoteCollateral, now = NOW, anchor = root.der): string {
   try {

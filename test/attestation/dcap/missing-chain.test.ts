@@ -1,15 +1,15 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { judgeEvidence, publicServices, recordedSources, type Sources } from '../../../src/attestation/index.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { certificate } from '../../support/mini-ca.js';
-import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { judgeEvidence, publicServices, recordedSources, type Sources } from '../../../src/attestation/index.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { certificate } from '../../support/mini-ca.ts';
+import { NOW, pki, signedCollateral } from '../../support/signed-collateral.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const [host, neighbour] = [tdxHost(4), tdxHost(5)];
 

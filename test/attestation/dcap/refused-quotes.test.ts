@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { certificate, crl, extension, pem, testKey } from '../../support/mini-ca.js';
+import { certificate, crl, extension, pem, testKey } from '../../support/mini-ca.ts';
 import {
   BASE_MODULE,
   isvLevel,
@@ -8,7 +8,7 @@ import {
   pckCa,
   pckExtension,
   pckLeaf,
-} from '../../support/attestation/mini-platform.js';
+} from '../../support/attestation/mini-platform.ts';
 import {
   qeIdentity,
   quote,
@@ -17,7 +17,7 @@ import {
   sgxTcbInfo,
   tcbInfo,
   tcbSigner,
-} from '../../support/attestation/mini-platform.js';
+} from '../../support/attestation/mini-platform.ts';
 import {
   attributes,
   carrying,
@@ -27,7 +27,7 @@ import {
   outcomeOf,
   setByte,
   svns,
-} from '../../support/attestation/quote-case.js';
+} from '../../support/attestation/quote-case.ts';
 
 type Row = [name: string, given: Case, outcome: Outcome];
 

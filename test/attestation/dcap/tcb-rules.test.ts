@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { judgeQuote } from '../../../src/attestation/appraisal/bare.js';
-import { type AppraisalPolicy, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { BASE_MODULE, isvLevel, level, NOW } from '../../support/attestation/mini-platform.js';
-import { type Case, outcomeOf, svns, verify } from '../../support/attestation/quote-case.js';
+import { judgeQuote } from '../../../src/attestation/appraisal/bare.ts';
+import { type AppraisalPolicy, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { BASE_MODULE, isvLevel, level, NOW } from '../../support/attestation/mini-platform.ts';
+import { type Case, outcomeOf, svns, verify } from '../../support/attestation/quote-case.ts';
 
 const DAY = 86_400;
 const seconds = (day: string): number => Date.parse(day) / 1000;

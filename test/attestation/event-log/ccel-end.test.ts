@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { parseCcel } from '../../../src/attestation/event-log/ccel.js';
+import { parseCcel } from '../../../src/attestation/event-log/ccel.ts';
 
 const words = (...values: number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
 const SHA384 = Buffer.of(0x0c, 0);

@@ -1,16 +1,16 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { claim, claims } from '../../../src/attestation/event-log/boundary.js';
-import { parseCcel } from '../../../src/attestation/event-log/ccel.js';
-import { replayRtmr } from '../../../src/attestation/event-log/replay.js';
-import { eventDigest } from '../../../src/attestation/event-log/runtime-event.js';
-import { formatRuntimeLogLine, parseRuntimeLog } from '../../../src/attestation/event-log/runtime-log.js';
-import { formatEventLog, parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
-import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { ccelTable, firmwareLog, record, TDX_BOOT, u32 } from '../../support/attestation/firmware-logs.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, unhex } from '../../support/vectors.js';
+import { claim, claims } from '../../../src/attestation/event-log/boundary.ts';
+import { parseCcel } from '../../../src/attestation/event-log/ccel.ts';
+import { replayRtmr } from '../../../src/attestation/event-log/replay.ts';
+import { eventDigest } from '../../../src/attestation/event-log/runtime-event.ts';
+import { formatRuntimeLogLine, parseRuntimeLog } from '../../../src/attestation/event-log/runtime-log.ts';
+import { formatEventLog, parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.ts';
+import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { ccelTable, firmwareLog, record, TDX_BOOT, u32 } from '../../support/attestation/firmware-logs.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'EVENT_LOG_MALFORMED' });
 

@@ -1,9 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { asTdxEvent, eventDigest, eventPreimage } from '../../../src/attestation/event-log/runtime-event.js';
-import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
-import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { hex, unhex } from '../../support/vectors.js';
+import { asTdxEvent, eventDigest, eventPreimage } from '../../../src/attestation/event-log/runtime-event.ts';
+import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.ts';
+import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 
 const event = (name: string, payload: string, version: 1 | 2): RuntimeEvent => ({
   event: name,

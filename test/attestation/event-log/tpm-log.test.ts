@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.js';
-import { measuredUki } from '../../../src/attestation/appraisal/gcp-image.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { gcpFirmwareLog } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { firmwareLog, record, u32 } from '../../support/attestation/firmware-logs.js';
+import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.ts';
+import { measuredUki } from '../../../src/attestation/appraisal/gcp-image.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { gcpFirmwareLog } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { firmwareLog, record, u32 } from '../../support/attestation/firmware-logs.ts';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'EVENT_LOG_MALFORMED' });
 const SHA1 = 0x0004;

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { snp, tdx, verified } from '../../support/kms/callers.js';
+import { bootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { snp, tdx, verified } from '../../support/kms/callers.ts';
 
 const machines = { tdx: await verified(tdx()), snp: await verified(snp()) };
 

@@ -1,10 +1,10 @@
 // Which difference each judge sees. `ra-tls/session.test.ts` shows that a policy can see no other.
 import { describe, expect, it } from 'vitest';
-import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { type Judge, machineDifference } from '../../../src/attestation/evidence/same-machine.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { assertOfCertificate } from '../../../src/attestation/ra-tls/session.js';
-import { gcp, nitro, nitroTpm, snp, tdx, verified } from '../../support/kms/callers.js';
+import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { type Judge, machineDifference } from '../../../src/attestation/evidence/same-machine.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { assertOfCertificate } from '../../../src/attestation/ra-tls/session.ts';
+import { gcp, nitro, nitroTpm, snp, tdx, verified } from '../../support/kms/callers.ts';
 
 const machines = {
   tdx: await verified(tdx()),

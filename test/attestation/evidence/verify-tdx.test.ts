@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import type { CollateralGetter, CollateralRequest } from '../../../src/attestation/collateral.js';
-import type { Attestation, RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { checkQuoteSignatures } from '../../../src/attestation/dcap/quote-signatures.js';
-import { appInfo } from '../../../src/attestation/evidence/measurements.js';
-import { verifyAttestation, verifyQuoteBytes } from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
+import type { CollateralGetter, CollateralRequest } from '../../../src/attestation/collateral.ts';
+import type { Attestation, RuntimeEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { checkQuoteSignatures } from '../../../src/attestation/dcap/quote-signatures.ts';
+import { appInfo } from '../../../src/attestation/evidence/measurements.ts';
+import { verifyAttestation, verifyQuoteBytes } from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { replayRuntimeEvents } from '../../../src/attestation/event-log/replay.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.ts';
 import {
   collateral,
   NOW,
@@ -19,10 +19,10 @@ import {
   root,
   sgxTcbInfo,
   tcbInfo,
-} from '../../support/attestation/mini-platform.js';
+} from '../../support/attestation/mini-platform.ts';
 import { createHash } from 'node:crypto';
-import { hex } from '../../support/vectors.js';
-import { testKey } from '../../support/mini-ca.js';
+import { hex } from '../../support/vectors.ts';
+import { testKey } from '../../support/mini-ca.ts';
 
 const events: RuntimeEvent[] = [
   { event: 'app-id', payload: new Uint8Array(20).fill(1), version: 1 },

@@ -1,29 +1,29 @@
 import { readdirSync } from 'node:fs';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { appraise } from '../../../src/attestation/appraisal/appraise.js';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import type { CollateralGetter } from '../../../src/attestation/collateral.js';
-import type { Attestation, TdxEvent } from '../../../src/attestation/evidence/attestation.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { bootInfo, bootInfoJson, withLegacyDeviceId } from '../../../src/attestation/evidence/boot-info.js';
-import { legacyDeviceIdOf } from '../../../src/attestation/evidence/legacy-device-id.js';
-import { appInfo, unverifiedAppInfo } from '../../../src/attestation/evidence/measurements.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { eventPreimage } from '../../../src/attestation/event-log/runtime-event.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { fixtureAttestation } from '../../support/agent-fixture.js';
-import { hex, vector, vectorJson } from '../../support/vectors.js';
+import { appraise } from '../../../src/attestation/appraisal/appraise.ts';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import type { CollateralGetter } from '../../../src/attestation/collateral.ts';
+import type { Attestation, TdxEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { bootInfo, bootInfoJson, withLegacyDeviceId } from '../../../src/attestation/evidence/boot-info.ts';
+import { legacyDeviceIdOf } from '../../../src/attestation/evidence/legacy-device-id.ts';
+import { appInfo, unverifiedAppInfo } from '../../../src/attestation/evidence/measurements.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { eventPreimage } from '../../../src/attestation/event-log/runtime-event.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { fixtureAttestation } from '../../support/agent-fixture.ts';
+import { hex, vector, vectorJson } from '../../support/vectors.ts';
 import {
   evidenceCertificates,
   evidenceCollateral,
   evidenceIndex,
   evidenceRoots,
   indexed,
-} from '../../support/attestation/evidence-index.js';
+} from '../../support/attestation/evidence-index.ts';
 
 const { made_at: madeAt, cases } = evidenceIndex;
 const options = {

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { MAX_INPUT_BYTES, readEvidence } from '../../../src/attestation/forms/read-evidence.js';
-import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { bootstrapReportData } from '../../../src/lib/crypto/report-data.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRaClient, issueRootCa } from '../../../src/lib/x509/profiles.js';
-import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { hex, vector } from '../../support/vectors.js';
+import { MAX_INPUT_BYTES, readEvidence } from '../../../src/attestation/forms/read-evidence.ts';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { bootstrapReportData } from '../../../src/lib/crypto/report-data.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRaClient, issueRootCa } from '../../../src/lib/x509/profiles.ts';
+import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { hex, vector } from '../../support/vectors.ts';
 
 const attestation = vector('evidence/tdx.bin');
 const { quote } = TDX_SAMPLE;

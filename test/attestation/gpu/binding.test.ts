@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { gpuBindingReportData, gpuNonce } from '../../../src/attestation/gpu/binding.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
+import { gpuBindingReportData, gpuNonce } from '../../../src/attestation/gpu/binding.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
 
 const challenge = Uint8Array.from({ length: 32 }, (_, i) => i);
 const keyHash = challenge.map((byte) => byte + 32);

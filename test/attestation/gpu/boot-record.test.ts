@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import { parseGpuBootEvent } from '../../../src/attestation/gpu/boot-event.js';
-import { MAX_BOOT_RECORD, parseBootRecord, readBootRecord } from '../../../src/attestation/gpu/boot-record.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { bootRecordOf, testGpus } from '../../support/attestation/gpu-machine.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex } from '../../support/vectors.js';
+import { parseGpuBootEvent } from '../../../src/attestation/gpu/boot-event.ts';
+import { MAX_BOOT_RECORD, parseBootRecord, readBootRecord } from '../../../src/attestation/gpu/boot-record.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { bootRecordOf, testGpus } from '../../support/attestation/gpu-machine.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex } from '../../support/vectors.ts';
 
 const gpus = testGpus(1);
 const record = bootRecordOf(gpus, { ueid: '4577' });

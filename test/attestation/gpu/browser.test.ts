@@ -1,4 +1,4 @@
-import { testBundledGpuVerifier } from '../../support/attestation/gpu-bundle-tests.js';
-import { sampleGpu } from '../../support/attestation/sample-gpu.js';
+import { testBundledGpuVerifier } from '../../support/attestation/gpu-bundle-tests.ts';
+import { sampleGpu } from '../../support/attestation/sample-gpu.ts';
 
 testBundledGpuVerifier(sampleGpu);

@@ -5,18 +5,18 @@ import {
   MAX_BUNDLE_LENGTH,
   parseDeviceChain,
   parseGpuBundle,
-} from '../../../src/attestation/gpu/evidence.js';
-import { FIELD } from '../../../src/attestation/gpu/report-fields.js';
-import { MAX_REPORT_LENGTH, parseReport } from '../../../src/attestation/gpu/report.js';
-import { verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { buildCertificate } from '../../../src/lib/x509/build.js';
-import { SIGNATURE_OID } from '../../../src/lib/x509/oids.js';
-import { type ExtensionToWrite, KEY_USAGE, keyUsage } from '../../../src/lib/x509/standard-extensions.js';
-import { developmentFwid, developmentGpuChain } from '../../../src/simulator/gpu/gpu-pki.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { sampleGpu } from '../../support/attestation/sample-gpu.js';
-import { contextConstructed, contextPrimitive, integer, octetString, oid, sequence } from '../../support/der.js';
-import { SEED } from '../../support/development-kms.js';
+} from '../../../src/attestation/gpu/evidence.ts';
+import { FIELD } from '../../../src/attestation/gpu/report-fields.ts';
+import { MAX_REPORT_LENGTH, parseReport } from '../../../src/attestation/gpu/report.ts';
+import { verifyGpus } from '../../../src/attestation/gpu/verify.ts';
+import { buildCertificate } from '../../../src/lib/x509/build.ts';
+import { SIGNATURE_OID } from '../../../src/lib/x509/oids.ts';
+import { type ExtensionToWrite, KEY_USAGE, keyUsage } from '../../../src/lib/x509/standard-extensions.ts';
+import { developmentFwid, developmentGpuChain } from '../../../src/simulator/gpu/gpu-pki.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { sampleGpu } from '../../support/attestation/sample-gpu.ts';
+import { contextConstructed, contextPrimitive, integer, octetString, oid, sequence } from '../../support/der.ts';
+import { SEED } from '../../support/development-kms.ts';
 
 const { evidence, at: now, nonce, roots } = sampleGpu;
 const {

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { CertificateMemory } from '../../../src/attestation/certificate-memory.js';
-import { verifyDevice } from '../../../src/attestation/gpu/device.js';
-import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { flipEach } from '../../support/attestation/flips.js';
-import { publishedAbout } from '../../support/attestation/nvidia-services.js';
-import { sampleGpu } from '../../support/attestation/sample-gpu.js';
+import { CertificateMemory } from '../../../src/attestation/certificate-memory.ts';
+import { verifyDevice } from '../../../src/attestation/gpu/device.ts';
+import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { flipEach } from '../../support/attestation/flips.ts';
+import { publishedAbout } from '../../support/attestation/nvidia-services.ts';
+import { sampleGpu } from '../../support/attestation/sample-gpu.ts';
 
 // No byte that a verdict on a GPU rests on can be changed unnoticed. Every 13th is tried, unless EVERY_BYTE=1.
 

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { recordedGpuAnswers, recordedGpuQuestion } from '../../../src/attestation/gpu/recorded-answers.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { testGpus } from '../../support/attestation/gpu-machine.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { recordedGpuAnswers, recordedGpuQuestion } from '../../../src/attestation/gpu/recorded-answers.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { testGpus } from '../../support/attestation/gpu-machine.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const gpus = testGpus(1);
 const roots = [gpus.roots.device, gpus.roots.reference];

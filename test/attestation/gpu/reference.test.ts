@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { compareMeasurements } from '../../../src/attestation/gpu/compare.js';
-import { readOpaqueData } from '../../../src/attestation/gpu/opaque-data.js';
-import { MAX_REFERENCE_LENGTH, parseReferenceXml, readReference } from '../../../src/attestation/gpu/reference.js';
-import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js';
-import { signReference } from '../../../src/simulator/gpu/gpu-reference.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { SEED } from '../../support/development-kms.js';
+import { compareMeasurements } from '../../../src/attestation/gpu/compare.ts';
+import { readOpaqueData } from '../../../src/attestation/gpu/opaque-data.ts';
+import { MAX_REFERENCE_LENGTH, parseReferenceXml, readReference } from '../../../src/attestation/gpu/reference.ts';
+import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.ts';
+import { signReference } from '../../../src/simulator/gpu/gpu-reference.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { SEED } from '../../support/development-kms.ts';
 
 const file = Buffer.from(signReference(developmentReferenceChain(SEED), { version: '1', indices: [1, 2] })).toString();
 const read = (from: string, to: string) => readReference(parseReferenceXml(Buffer.from(file.replace(from, to))));

@@ -1,14 +1,14 @@
 import { describe, expect, test } from 'vitest';
-import type { DeviceEvidence } from '../../../src/attestation/gpu/evidence.js';
-import { FIELD } from '../../../src/attestation/gpu/report-fields.js';
-import { verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js';
-import { signReference } from '../../../src/simulator/gpu/gpu-reference.js';
-import { DEVELOPMENT_DRIVER } from '../../../src/simulator/gpu/gpu-report.js';
-import { device, protectedPcieMachine } from '../../support/attestation/mini-nvidia.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { sampleGpu } from '../../support/attestation/sample-gpu.js';
-import { SEED } from '../../support/development-kms.js';
+import type { DeviceEvidence } from '../../../src/attestation/gpu/evidence.ts';
+import { FIELD } from '../../../src/attestation/gpu/report-fields.ts';
+import { verifyGpus } from '../../../src/attestation/gpu/verify.ts';
+import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.ts';
+import { signReference } from '../../../src/simulator/gpu/gpu-reference.ts';
+import { DEVELOPMENT_DRIVER } from '../../../src/simulator/gpu/gpu-report.ts';
+import { device, protectedPcieMachine } from '../../support/attestation/mini-nvidia.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { sampleGpu } from '../../support/attestation/sample-gpu.ts';
+import { SEED } from '../../support/development-kms.ts';
 
 const { evidence, at: now, nonce, roots } = sampleGpu;
 const verify = (devices: readonly DeviceEvidence[], changes: Partial<Parameters<typeof verifyGpus>[1]> = {}) =>

@@ -1,14 +1,14 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
-import { KeptGpuAnswers } from '../../../src/attestation/gpu/kept-answers.js';
-import { recordedGpuAnswers } from '../../../src/attestation/gpu/recorded-answers.js';
-import type { GpuAnswers, GpuQuestion } from '../../../src/attestation/gpu/options.js';
-import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { publicServices } from '../../../src/attestation/public-services.js';
-import { testGpus } from '../../support/attestation/gpu-machine.js';
-import { nvidiaRecording, startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.js';
-import { sampleGpu } from '../../support/attestation/sample-gpu.js';
+import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.ts';
+import { KeptGpuAnswers } from '../../../src/attestation/gpu/kept-answers.ts';
+import { recordedGpuAnswers } from '../../../src/attestation/gpu/recorded-answers.ts';
+import type { GpuAnswers, GpuQuestion } from '../../../src/attestation/gpu/options.ts';
+import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { publicServices } from '../../../src/attestation/public-services.ts';
+import { testGpus } from '../../support/attestation/gpu-machine.ts';
+import { nvidiaRecording, startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.ts';
+import { sampleGpu } from '../../support/attestation/sample-gpu.ts';
 
 const options = { now: sampleGpu.at, nonce: sampleGpu.nonce, roots: sampleGpu.roots };
 const nothing = (): null => null;

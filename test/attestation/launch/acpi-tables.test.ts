@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { machineShapeOf, type MachineShape } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests, acpiTables } from '../../../src/attestation/launch/acpi/tables.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { hex, vectorJson } from '../../support/vectors.js';
+import { machineShapeOf, type MachineShape } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests, acpiTables } from '../../../src/attestation/launch/acpi/tables.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { hex, vectorJson } from '../../support/vectors.ts';
 
 interface Shape {
   /** Name of its tables in `steps.json`. */

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { type MachineShape, machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, vectorJson } from '../../support/vectors.js';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { type MachineShape, machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, vectorJson } from '../../support/vectors.ts';
 
 const shapeOf = (config: object): MachineShape =>
   machineShapeOf(vmConfigFields(JSON.stringify({ cpu_count: 2, memory_size: 2 ** 31, ...config })));

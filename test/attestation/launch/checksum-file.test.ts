@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { isListed, listedHash, publishedDocument } from '../../../src/attestation/launch/published-document.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex } from '../../support/vectors.js';
+import { isListed, listedHash, publishedDocument } from '../../../src/attestation/launch/published-document.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex } from '../../support/vectors.ts';
 
 const HASH = 'ab'.repeat(32);
 const LINE = `${HASH}  initrd\n`;

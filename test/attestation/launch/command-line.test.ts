@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { assertRootfsPinned, commandLineDigest } from '../../../src/attestation/launch/command-line.js';
+import { assertRootfsPinned, commandLineDigest } from '../../../src/attestation/launch/command-line.ts';
 
 const PIN = `dstack.rootfs_hash=${'aB'.repeat(32)}`;
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { gpuPolicyHash } from '../../../src/attestation/launch/compose-digests.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { gpuPolicyHash } from '../../../src/attestation/launch/compose-digests.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.ts';
 
 it.each([{ rule: [] }, { rule: { allow: true } }])('the nested GPU policy %j has no hash', (policy) => {
   const compose = new JsonFields({ requirements: { gpu_policy: policy } }, 'compose', (detail) => new Error(detail));

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { EnclaveImageReader } from '../../../src/attestation/launch/enclave-image.js';
-import { vector } from '../../support/vectors.js';
+import { EnclaveImageReader } from '../../../src/attestation/launch/enclave-image.ts';
+import { vector } from '../../support/vectors.ts';
 
 type Section = readonly [type: number, data: string];
 

@@ -1,17 +1,17 @@
 import { describe, expect, it } from 'vitest';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { readTdxFirmware } from '../../../src/attestation/launch/image-files/firmware.js';
-import { tdxImageOfFiles } from '../../../src/attestation/launch/image-files/tdx-image.js';
-import { snpImageOfFiles } from '../../../src/attestation/launch/image-files/snp-image.js';
-import { kernelDigest } from '../../../src/attestation/launch/image-files/kernel.js';
-import { sha384 } from '../../../src/attestation/launch/sha384.js';
-import { parseSnpImage } from '../../../src/attestation/launch/snp-document.js';
-import { parseFirmwareMemory } from '../../../src/attestation/launch/td-hob.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { readTdxFirmware } from '../../../src/attestation/launch/image-files/firmware.ts';
+import { tdxImageOfFiles } from '../../../src/attestation/launch/image-files/tdx-image.ts';
+import { snpImageOfFiles } from '../../../src/attestation/launch/image-files/snp-image.ts';
+import { kernelDigest } from '../../../src/attestation/launch/image-files/kernel.ts';
+import { sha384 } from '../../../src/attestation/launch/sha384.ts';
+import { parseSnpImage } from '../../../src/attestation/launch/snp-document.ts';
+import { parseFirmwareMemory } from '../../../src/attestation/launch/td-hob.ts';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, unhex, vector, vectorJson } from '../../support/vectors.ts';
 
 interface Expected {
   readonly firmware: { readonly mrtd_single_pass: string; readonly mrtd_two_pass: string; readonly td_hob: string };

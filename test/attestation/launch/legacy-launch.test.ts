@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import type { TdxEvent } from '../../../src/attestation/evidence/attestation.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { sha384 } from '../../../src/attestation/launch/sha384.js';
-import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
-import { type AcpiDigests, tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { ImageFolder } from '../../../src/verifier/images/image-folder.js';
-import { quote } from '../../support/attestation/mini-platform.js';
+import type { TdxEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { sha384 } from '../../../src/attestation/launch/sha384.ts';
+import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.ts';
+import { type AcpiDigests, tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { ImageFolder } from '../../../src/verifier/images/image-folder.ts';
+import { quote } from '../../support/attestation/mini-platform.ts';
 import {
   changedAt,
   hashOf,
@@ -16,7 +16,7 @@ import {
   published,
   SMALL_IMAGE,
   temporaryFolder,
-} from '../../support/images/small-image.js';
+} from '../../support/images/small-image.ts';
 
 // Machines of variant legacy bring no measurements of their image: they are computed from its files.
 

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { snpLaunchDigest } from '../../../src/attestation/launch/snp-digest.js';
-import { parseSnpImage, parseSnpMeasurement } from '../../../src/attestation/launch/snp-document.js';
-import { checkSnpLaunch } from '../../../src/attestation/launch/snp-launch.js';
-import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { snpGuest } from '../../support/images/small-image-guests.js';
-import { hex, vector, vectorJson } from '../../support/vectors.js';
+import { snpLaunchDigest } from '../../../src/attestation/launch/snp-digest.ts';
+import { parseSnpImage, parseSnpMeasurement } from '../../../src/attestation/launch/snp-document.ts';
+import { checkSnpLaunch } from '../../../src/attestation/launch/snp-launch.ts';
+import { parseSnpReport } from '../../../src/attestation/sev-snp/report.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { snpGuest } from '../../support/images/small-image-guests.ts';
+import { hex, vector, vectorJson } from '../../support/vectors.ts';
 
 const { platform, stack } = await (await snpGuest()).attest(new Uint8Array(64));
 

@@ -1,21 +1,21 @@
 // When the document of an image is enough, and when its files decide.
 import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { TdxEvent } from '../../../src/attestation/evidence/attestation.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { notVerifiable } from '../../../src/attestation/launch/refusals.js';
-import { sha384 } from '../../../src/attestation/launch/sha384.js';
-import { SPLIT_FROM } from '../../../src/attestation/launch/td-hob.js';
-import { parseTdxImage, type TdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { checkTdxLaunch, type ImageSource } from '../../../src/attestation/launch/tdx-launch.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { quote } from '../../support/attestation/mini-platform.js';
-import { hex, vector } from '../../support/vectors.js';
+import type { TdxEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { notVerifiable } from '../../../src/attestation/launch/refusals.ts';
+import { sha384 } from '../../../src/attestation/launch/sha384.ts';
+import { SPLIT_FROM } from '../../../src/attestation/launch/td-hob.ts';
+import { parseTdxImage, type TdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { checkTdxLaunch, type ImageSource } from '../../../src/attestation/launch/tdx-launch.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { quote } from '../../support/attestation/mini-platform.ts';
+import { hex, vector } from '../../support/vectors.ts';
 
 const GIB = 2 ** 30;
 const DOCUMENT = Buffer.from(vector('images/image/measurement.tdx.cbor'));

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { parseEventLog, formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
-import { parseFirmwareMemory, tdHob } from '../../../src/attestation/launch/td-hob.js';
-import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
-import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
-import { unhex, vectorJson } from '../../support/vectors.js';
+import { parseEventLog, formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.ts';
+import { parseFirmwareMemory, tdHob } from '../../../src/attestation/launch/td-hob.ts';
+import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.ts';
+import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { tdxLiteGuest } from '../../support/images/small-image-guests.ts';
+import { unhex, vectorJson } from '../../support/vectors.ts';
 
 interface Registers {
   readonly mrtd: string;

@@ -12,13 +12,13 @@ import {
   recordedSources,
   verifyGpus,
   verifyUrl,
-} from '../../../src/attestation/index.js';
-import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
-import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, vector, vectorText } from '../../support/vectors.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
-import { clock } from '../../support/development-kms.js';
+} from '../../../src/attestation/index.ts';
+import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.ts';
+import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, vector, vectorText } from '../../support/vectors.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
+import { clock } from '../../support/development-kms.ts';
 
 const EVIDENCE = vector('evidence/tdx.bin');
 const OPTIONS = {

@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import { publicServices, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
-import { callUrl } from '../../../src/cli/call-url.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { verifyUrl } from '../../../src/verifier/library.js';
-import { collateralWith, libraryOptions, startMachine, type VerifiableMachine } from '../../support/cli/machines.js';
+import { publicServices, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.ts';
+import { callUrl } from '../../../src/cli/call-url.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { verifyUrl } from '../../../src/verifier/library.ts';
+import { collateralWith, libraryOptions, startMachine, type VerifiableMachine } from '../../support/cli/machines.ts';
 
 function expectFileOf({ composeFile, osImage }: VerifiableMachine) {
   const composeHashes = [createHash('sha256').update(readFileSync(composeFile)).digest('hex')];

@@ -3,26 +3,26 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { readTcbPolicy } from '../../../src/attestation/appraisal/tcb-policy.js';
-import * as library from '../../../src/attestation/index.js';
-import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.js';
-import { appraisalPolicyOf, appraisalTable } from '../../../src/kms/config/appraisal-config.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { SEED } from '../../support/agent-directory.js';
-import { bytes } from '../../support/agent-fixture.js';
-import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { readTcbPolicy } from '../../../src/attestation/appraisal/tcb-policy.ts';
+import * as library from '../../../src/attestation/index.ts';
+import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.ts';
+import { appraisalPolicyOf, appraisalTable } from '../../../src/kms/config/appraisal-config.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { SEED } from '../../support/agent-directory.ts';
+import { bytes } from '../../support/agent-fixture.ts';
+import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.ts';
 import {
   collateralWith,
   libraryOptions,
   startMachine,
   type VerifiableMachine,
   verify,
-} from '../../support/cli/machines.js';
-import { clock } from '../../support/running-agent.js';
-import { startTestVerifier } from '../../support/verifier/running-verifier.js';
-import { wrongTypes } from '../../support/wrong-types.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+} from '../../support/cli/machines.ts';
+import { clock } from '../../support/running-agent.ts';
+import { startTestVerifier } from '../../support/verifier/running-verifier.ts';
+import { wrongTypes } from '../../support/wrong-types.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const ADVISORY = 'INTEL-SA-00615';
 const hexOf = (length: number): string => 'ab'.repeat(length);

@@ -1,12 +1,12 @@
 import { encode } from 'cborg';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, unhex } from '../../support/vectors.js';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 import {
   certify,
   document,
@@ -17,7 +17,7 @@ import {
   payload,
   root,
   seal,
-} from '../../support/attestation/mini-nitro.js';
+} from '../../support/attestation/mini-nitro.ts';
 
 const options = { nowMs: MADE_AT_MS, root: root.der };
 const code = (expected: string) => expect.objectContaining({ name: 'VerificationError', code: expected });

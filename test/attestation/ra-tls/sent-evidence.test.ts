@@ -1,21 +1,21 @@
 import { generateKeyPairSync } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { appInfo } from '../../../src/attestation/evidence/measurements.js';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import { decodeSentEvidence, evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { DSTACK_OID } from '../../../src/lib/x509/oids.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { evidenceCollateral, evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
-import { attestationIn, sentIn, verifyCertificate } from '../../support/attestation/certificate-evidence.js';
-import { octetString } from '../../support/der.js';
-import { certificate as issued } from '../../support/mini-ca.js';
-import { hex, unhex, vector, vectorJson, vectorText } from '../../support/vectors.js';
+import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { appInfo } from '../../../src/attestation/evidence/measurements.ts';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import { decodeSentEvidence, evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { DSTACK_OID } from '../../../src/lib/x509/oids.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { evidenceCollateral, evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.ts';
+import { attestationIn, sentIn, verifyCertificate } from '../../support/attestation/certificate-evidence.ts';
+import { octetString } from '../../support/der.ts';
+import { certificate as issued } from '../../support/mini-ca.ts';
+import { hex, unhex, vector, vectorJson, vectorText } from '../../support/vectors.ts';
 
 const verifierAt = (now: number) =>
   createAttestationVerifier({ roots: evidenceRoots, collateral: evidenceCollateral(), clock: () => now });

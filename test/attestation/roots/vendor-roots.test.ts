@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { hex, vector, vectorText } from '../../support/vectors.js';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { hex, vector, vectorText } from '../../support/vectors.ts';
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 

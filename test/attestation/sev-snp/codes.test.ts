@@ -1,20 +1,20 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { carriedCertificates } from '../../../src/attestation/sev-snp/certificates.js';
-import { endorsedKeyOf } from '../../../src/attestation/sev-snp/endorsement-extensions.js';
-import { mrConfigHostData } from '../../../src/attestation/sev-snp/mr-config.js';
-import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
-import type { SevSnpCode } from '../../../src/lib/errors/codes/sev-snp.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
-import { evidenceCollateral, evidenceRoots } from '../../support/attestation/evidence-index.js';
-import { certify, NOW, p384, pem, rsa, table } from '../../support/attestation/mini-amd.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { pssIdentifier } from '../../support/mini-ca.js';
-import { chainOf, machine, type Machine, type MachineOptions, verify } from '../../support/attestation/snp-machine.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { carriedCertificates } from '../../../src/attestation/sev-snp/certificates.ts';
+import { endorsedKeyOf } from '../../../src/attestation/sev-snp/endorsement-extensions.ts';
+import { mrConfigHostData } from '../../../src/attestation/sev-snp/mr-config.ts';
+import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.ts';
+import type { SevSnpCode } from '../../../src/lib/errors/codes/sev-snp.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.ts';
+import { evidenceCollateral, evidenceRoots } from '../../support/attestation/evidence-index.ts';
+import { certify, NOW, p384, pem, rsa, table } from '../../support/attestation/mini-amd.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { pssIdentifier } from '../../support/mini-ca.ts';
+import { chainOf, machine, type Machine, type MachineOptions, verify } from '../../support/attestation/snp-machine.ts';
 
 const milan = machine();
 const DOCUMENT = JSON.stringify({

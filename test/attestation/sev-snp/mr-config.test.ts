@@ -4,10 +4,10 @@ import {
   mrConfigHostData,
   mrConfigText,
   parseMrConfig,
-} from '../../../src/attestation/sev-snp/mr-config.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, vector } from '../../support/vectors.js';
+} from '../../../src/attestation/sev-snp/mr-config.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, vector } from '../../support/vectors.ts';
 
 const minimal = { version: 3, compose_hash: 'c0'.repeat(32), key_provider: 'kms' };
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'MR_CONFIG_MALFORMED' });

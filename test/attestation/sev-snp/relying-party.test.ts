@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
-import { judgeEvidence, type JudgeOptions } from '../../../src/attestation/index.js';
-import { amdRoot } from '../../../src/attestation/roots/amd-roots.js';
-import { assignRoots, readRoot, replacementWarnings } from '../../../src/attestation/roots/given-roots.js';
-import { readSnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { encodePem } from '../../../src/lib/encoding/pem.js';
-import { NOW, pem } from '../../support/attestation/mini-amd.js';
-import { type Machine, machine } from '../../support/attestation/snp-machine.js';
-import { crl } from '../../support/mini-ca.js';
-import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+import { judgeEvidence, type JudgeOptions } from '../../../src/attestation/index.ts';
+import { amdRoot } from '../../../src/attestation/roots/amd-roots.ts';
+import { assignRoots, readRoot, replacementWarnings } from '../../../src/attestation/roots/given-roots.ts';
+import { readSnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { encodePem } from '../../../src/lib/encoding/pem.ts';
+import { NOW, pem } from '../../support/attestation/mini-amd.ts';
+import { type Machine, machine } from '../../support/attestation/snp-machine.ts';
+import { crl } from '../../support/mini-ca.ts';
+import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const [milan, turin] = [machine(), machine({ product: 'Turin' })];
 const MINIMUM = { cpuid: '00a00f10', bootloader: 4, tee: 2, snp: 24, microcode: 219 };

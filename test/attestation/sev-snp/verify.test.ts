@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { SnpProduct } from '../../../src/attestation/sev-snp/product.js';
-import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
-import { certify, CHIP_ID, LEAF_ENDS, NOW, pem, p384, table } from '../../support/attestation/mini-amd.js';
-import { chainOf, KDS, keyService, machine, verify } from '../../support/attestation/snp-machine.js';
+import type { SnpProduct } from '../../../src/attestation/sev-snp/product.ts';
+import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.ts';
+import { certify, CHIP_ID, LEAF_ENDS, NOW, pem, p384, table } from '../../support/attestation/mini-amd.ts';
+import { chainOf, KDS, keyService, machine, verify } from '../../support/attestation/snp-machine.ts';
 
 const GUID = {
   ask: '4ab7b379bbac4fe4a02f05aef327c782',

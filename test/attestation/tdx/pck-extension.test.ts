@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../src/attestation/tdx/pck-extension.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { enumerated, integer, octetString, oid, sequence } from '../../support/der.js';
-import { nameDer } from '../../support/mini-ca.js';
-import { pckExtension, PPID } from '../../support/attestation/mini-platform.js';
-import { hex } from '../../support/vectors.js';
+import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../src/attestation/tdx/pck-extension.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { enumerated, integer, octetString, oid, sequence } from '../../support/der.ts';
+import { nameDer } from '../../support/mini-ca.ts';
+import { pckExtension, PPID } from '../../support/attestation/mini-platform.ts';
+import { hex } from '../../support/vectors.ts';
 
 function codeOf(value: Uint8Array): string {
   try {

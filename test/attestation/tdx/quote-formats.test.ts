@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { rtmrsOf, tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.js';
-import { verifyQuote } from '../../support/attestation/verify-quote.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { thrownBy } from '../../support/bytes.js';
-import { collateral, NOW, pki, reportData, seed, td } from '../../support/simulator/development.js';
+import { rtmrsOf, tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.ts';
+import { verifyQuote } from '../../support/attestation/verify-quote.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { thrownBy } from '../../support/bytes.ts';
+import { collateral, NOW, pki, reportData, seed, td } from '../../support/simulator/development.ts';
 
 const quoteOf = (format: TdxQuoteFormat): Uint8Array =>
   createDevelopmentQuoter(seed, pki, format).quote(td, reportData);

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import type { TdReport } from '../../../src/attestation/tdx/quote.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { quote as makeQuote } from '../../support/attestation/mini-platform.js';
-import { hex } from '../../support/vectors.js';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import type { TdReport } from '../../../src/attestation/tdx/quote.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { quote as makeQuote } from '../../support/attestation/mini-platform.ts';
+import { hex } from '../../support/vectors.ts';
 
 /** No two fields are equal, so a wrong offset shows. */
 const body = (bytes: Buffer): void => bytes.set(createHash('shake256', { outputLength: bytes.length }).digest());

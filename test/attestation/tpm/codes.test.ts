@@ -1,24 +1,24 @@
 import { createHash, generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { type CertificateFetcher, NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
-import type { TpmQuote } from '../../../src/attestation/evidence/attestation.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { parseTpmAttest } from '../../../src/attestation/tpm/attest.js';
-import { quotedPcr } from '../../../src/attestation/tpm/pcrs.js';
-import { verifyTpmQuote } from '../../../src/attestation/tpm/verify.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import type { TpmCode } from '../../../src/lib/errors/codes/tpm.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { caIssuers, crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
+import { type CertificateFetcher, NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.ts';
+import type { TpmQuote } from '../../../src/attestation/evidence/attestation.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { parseTpmAttest } from '../../../src/attestation/tpm/attest.ts';
+import { quotedPcr } from '../../../src/attestation/tpm/pcrs.ts';
+import { verifyTpmQuote } from '../../../src/attestation/tpm/verify.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import type { TpmCode } from '../../../src/lib/errors/codes/tpm.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { caIssuers, crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.ts';
 import {
   evidenceCertificates,
   evidenceCollateral,
   evidenceIndex,
   evidenceRoots,
-} from '../../support/attestation/evidence-index.js';
-import { certify, p384 } from '../../support/attestation/mini-amd.js';
-import { hex, vector } from '../../support/vectors.js';
+} from '../../support/attestation/evidence-index.ts';
+import { certify, p384 } from '../../support/attestation/mini-amd.ts';
+import { hex, vector } from '../../support/vectors.ts';
 import {
   ak,
   type Ak,
@@ -32,7 +32,7 @@ import {
   tpmQuote,
   tpmSignature,
   attest,
-} from '../../support/attestation/mini-vtpm.js';
+} from '../../support/attestation/mini-vtpm.ts';
 
 const ecc = ak('ecc');
 const rsa = ak('rsa');

@@ -1,11 +1,11 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { GCE_INSTANCE_INFO_OID, gcpProjectOf } from '../../../src/attestation/tpm/gcp-project.js';
-import { sequence } from '../../../src/lib/encoding/der-write.js';
-import { readHex } from '../../../src/lib/encoding/hex.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { distinguishedName } from '../../../src/lib/x509/name.js';
-import { createDevelopmentTpmPki, DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
+import { GCE_INSTANCE_INFO_OID, gcpProjectOf } from '../../../src/attestation/tpm/gcp-project.ts';
+import { sequence } from '../../../src/lib/encoding/der-write.ts';
+import { readHex } from '../../../src/lib/encoding/hex.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { distinguishedName } from '../../../src/lib/x509/name.ts';
+import { createDevelopmentTpmPki, DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
 
 const ZONE = '0c017a';
 const SEVEN = '020107';

@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import type { TpmQuote } from '../../../src/attestation/evidence/attestation.js';
-import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.js';
-import { verifyTpmQuote, type VerifiedTpmQuote } from '../../../src/attestation/tpm/verify.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { bootFirmware, certify, ECC_TEMPLATE, RSA_TEMPLATE, spkiOf } from '../../support/native/fuse/gcp-tpm.js';
-import { seed } from '../../support/native/fuse/machine.js';
-import { mountDevices } from '../../support/native/fuse/mounted.js';
-import { withTpm } from '../../support/native/fuse/tpm-client.js';
+import type { TpmQuote } from '../../../src/attestation/evidence/attestation.ts';
+import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.ts';
+import { verifyTpmQuote, type VerifiedTpmQuote } from '../../../src/attestation/tpm/verify.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { bootFirmware, certify, ECC_TEMPLATE, RSA_TEMPLATE, spkiOf } from '../../support/native/fuse/gcp-tpm.ts';
+import { seed } from '../../support/native/fuse/machine.ts';
+import { mountDevices } from '../../support/native/fuse/mounted.ts';
+import { withTpm } from '../../support/native/fuse/tpm-client.ts';
 
 // Checks quotes of another project's TPM with the production verifier.
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { certificateCheck } from '../../../src/attestation/verdict/certificate.js';
-import { certificate, type CertificateOptions, extension, testKey } from '../../support/mini-ca.js';
+import { certificateCheck } from '../../../src/attestation/verdict/certificate.ts';
+import { certificate, type CertificateOptions, extension, testKey } from '../../support/mini-ca.ts';
 
 const NOW = Date.parse('2027-01-01T00:00:00Z') / 1000;
 const named = (subject: string) => ({ subject, key: testKey(subject) });

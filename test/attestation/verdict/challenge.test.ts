@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { answersTo, whyNoAnswer } from '../../../src/attestation/verdict/challenge.js';
+import { answersTo, whyNoAnswer } from '../../../src/attestation/verdict/challenge.ts';
 
 const CHALLENGE = Buffer.from('c4d5', 'hex');
 

@@ -1,20 +1,20 @@
 // Each server that is refused differs from the one that is accepted in one field.
 import { expect, it } from 'vitest';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { evidenceIn } from '../../../src/attestation/forms/read-evidence.js';
-import { unwrap } from '../../../src/attestation/forms/unwrap.js';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import { checkOf, type Findings } from '../../../src/attestation/verdict/check.js';
-import { withConnection } from '../../../src/attestation/verdict/connection.js';
-import { judgeMachine } from '../../../src/attestation/verdict/machine.js';
-import { readRequest } from '../../../src/attestation/verdict/request.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import type { DevelopmentApp } from '../../../src/simulator/boot-events.js';
-import { createDevelopmentNsm } from '../../../src/simulator/nitro/development-nsm.js';
-import { clock, enclaveOf, machineOf, SEED } from '../../support/development-kms.js';
-import { APP, attestationOf } from '../../support/verifier/machines.js';
-import { raCertificate } from '../../support/verifier/ra-certificate.js';
-import { TRUST } from '../../support/verifier/verdicts.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { evidenceIn } from '../../../src/attestation/forms/read-evidence.ts';
+import { unwrap } from '../../../src/attestation/forms/unwrap.ts';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import { checkOf, type Findings } from '../../../src/attestation/verdict/check.ts';
+import { withConnection } from '../../../src/attestation/verdict/connection.ts';
+import { judgeMachine } from '../../../src/attestation/verdict/machine.ts';
+import { readRequest } from '../../../src/attestation/verdict/request.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import type { DevelopmentApp } from '../../../src/simulator/boot-events.ts';
+import { createDevelopmentNsm } from '../../../src/simulator/nitro/development-nsm.ts';
+import { clock, enclaveOf, machineOf, SEED } from '../../support/development-kms.ts';
+import { APP, attestationOf } from '../../support/verifier/machines.ts';
+import { raCertificate } from '../../support/verifier/ra-certificate.ts';
+import { TRUST } from '../../support/verifier/verdicts.ts';
 
 const SAME = ['same-machine', undefined, true];
 const OTHER = ['other-machine', 'CONNECTION_NOT_ATTESTED', false];

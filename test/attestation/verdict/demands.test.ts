@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { WAIVERS } from '../../../src/attestation/verdict/accepted-names.js';
-import type { Asked } from '../../../src/attestation/verdict/rows.js';
-import { unmetDemands, withUnmet } from '../../../src/attestation/verdict/demands.js';
-import type { Check } from '../../../src/attestation/verdict/verdict.js';
-import { check, checksWith, failed } from '../../support/verifier/checks.js';
+import { WAIVERS } from '../../../src/attestation/verdict/accepted-names.ts';
+import type { Asked } from '../../../src/attestation/verdict/rows.ts';
+import { unmetDemands, withUnmet } from '../../../src/attestation/verdict/demands.ts';
+import type { Check } from '../../../src/attestation/verdict/verdict.ts';
+import { check, checksWith, failed } from '../../support/verifier/checks.ts';
 
 const refusals = (changed: Check[], accepted: readonly string[] = [], asked: Asked = 'challenge') =>
   withUnmet(checksWith(changed), unmetDemands({ checks: checksWith(changed), details: {} }, accepted, asked))

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { judgeEvidence, knownImages, parseExpectFile, recordedSources } from '../../../src/attestation/index.js';
-import { publishedApplication } from '../../support/attestation/published-application.js';
-import { clock } from '../../support/development-kms.js';
+import { judgeEvidence, knownImages, parseExpectFile, recordedSources } from '../../../src/attestation/index.ts';
+import { publishedApplication } from '../../support/attestation/published-application.ts';
+import { clock } from '../../support/development-kms.ts';
 
 async function refusal(change: object, provider?: 'tpm'): Promise<string | undefined> {
   const { evidence, published, measurements, collateral, tdxRoot } = await publishedApplication(provider);

@@ -1,17 +1,17 @@
 import { describe, expect, it } from 'vitest';
-import { NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.js';
-import type { PlatformEvidence } from '../../../src/attestation/evidence/attestation.js';
-import { type Expected, judgeEvidence, parseExpectFile } from '../../../src/attestation/index.js';
-import { checkOf } from '../../../src/attestation/verdict/check.js';
-import { readExpected } from '../../../src/attestation/verdict/expected-values.js';
-import { expectedChecks } from '../../../src/attestation/verdict/expected.js';
-import { judgeAnswer } from '../../../src/attestation/verdict/judge-answer.js';
-import { withPublished } from '../../../src/attestation/verdict/published.js';
-import { createQuoter } from '../../../src/guest-agent/quote.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { NOW } from '../../support/development-kms.js';
-import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
-import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.js';
+import { NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.ts';
+import type { PlatformEvidence } from '../../../src/attestation/evidence/attestation.ts';
+import { type Expected, judgeEvidence, parseExpectFile } from '../../../src/attestation/index.ts';
+import { checkOf } from '../../../src/attestation/verdict/check.ts';
+import { readExpected } from '../../../src/attestation/verdict/expected-values.ts';
+import { expectedChecks } from '../../../src/attestation/verdict/expected.ts';
+import { judgeAnswer } from '../../../src/attestation/verdict/judge-answer.ts';
+import { withPublished } from '../../../src/attestation/verdict/published.ts';
+import { createQuoter } from '../../../src/guest-agent/quote.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.ts';
+import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.ts';
 
 const OTHER = '0f'.repeat(32);
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
+import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.ts';
 import {
   type ExpectedGpus,
   type EvidenceVerdict,
@@ -7,13 +7,13 @@ import {
   type JudgeOptions,
   knownImages,
   recordedSources,
-} from '../../../src/attestation/index.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { enclaveOf, IMAGE, launchMeasurements, NOW, SEED } from '../../support/development-kms.js';
+} from '../../../src/attestation/index.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { enclaveOf, IMAGE, launchMeasurements, NOW, SEED } from '../../support/development-kms.ts';
 import {
   APP_ID,
   bootRecordOf,
@@ -24,9 +24,9 @@ import {
   machineWith,
   testGpus,
   vouched,
-} from '../../support/attestation/gpu-machine.js';
-import { hex } from '../../support/vectors.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+} from '../../support/attestation/gpu-machine.ts';
+import { hex } from '../../support/vectors.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const GPUS = testGpus(2);
 const RECORD = bootRecordOf(GPUS);

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest';
-import { type ImageRules, NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.js';
-import { notVerifiable, otherImage } from '../../../src/attestation/launch/refusals.js';
-import type { AnswerOptions } from '../../../src/attestation/verdict/request.js';
-import { reconfigured } from '../../support/images/verifying-kms.js';
-import { CHALLENGE, machineOn } from '../../support/verifier/machines.js';
-import { rowOf, verdictOn } from '../../support/verifier/verdicts.js';
+import { type ImageRules, NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.ts';
+import { notVerifiable, otherImage } from '../../../src/attestation/launch/refusals.ts';
+import type { AnswerOptions } from '../../../src/attestation/verdict/request.ts';
+import { reconfigured } from '../../support/images/verifying-kms.ts';
+import { CHALLENGE, machineOn } from '../../support/verifier/machines.ts';
+import { rowOf, verdictOn } from '../../support/verifier/verdicts.ts';
 
 const { machine, osImageHash, composeHash } = machineOn('tdx');
 const development = { isForDevelopment: async (hash: string) => hash === osImageHash };

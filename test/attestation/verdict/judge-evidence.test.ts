@@ -7,17 +7,17 @@ import {
   knownImages,
   recordedSources,
   verifyEvidence,
-} from '../../../src/attestation/index.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
-import { NOW, root } from '../../support/attestation/mini-platform.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { certificate } from '../../support/mini-ca.js';
-import { hex, vector, vectorText } from '../../support/vectors.js';
-import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+} from '../../../src/attestation/index.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.ts';
+import { NOW, root } from '../../support/attestation/mini-platform.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { certificate } from '../../support/mini-ca.ts';
+import { hex, vector, vectorText } from '../../support/vectors.ts';
+import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const { made_at: madeAt, report_data: reportData, cases } = evidenceIndex;
 const identityOf = (file: string): { readonly appId: string; readonly composeHash: string; readonly image: string } => {

@@ -1,19 +1,19 @@
 // Parts of a verdict that depend on each other: a sound one must not make up for another.
 import { describe, expect, it, vi } from 'vitest';
-import { knownImages, NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.js';
-import * as verification from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { NO_SOURCES } from '../../../src/attestation/sources.js';
-import { checkOf } from '../../../src/attestation/verdict/check.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import * as gpu from '../../support/attestation/gpu-machine.js';
-import { IMAGE, launchMeasurements, machineOf, SEED } from '../../support/development-kms.js';
-import { APP, attestationOf, machineOn } from '../../support/verifier/machines.js';
-import { raCertificate } from '../../support/verifier/ra-certificate.js';
-import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.js';
+import { knownImages, NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.ts';
+import * as verification from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { NO_SOURCES } from '../../../src/attestation/sources.ts';
+import { checkOf } from '../../../src/attestation/verdict/check.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import * as gpu from '../../support/attestation/gpu-machine.ts';
+import { IMAGE, launchMeasurements, machineOf, SEED } from '../../support/development-kms.ts';
+import { APP, attestationOf, machineOn } from '../../support/verifier/machines.ts';
+import { raCertificate } from '../../support/verifier/ra-certificate.ts';
+import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.ts';
 
 const MACHINE = machineOf(APP);
 const ANSWER = Buffer.from(await attestationOf(MACHINE));

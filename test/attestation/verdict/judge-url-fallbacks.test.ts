@@ -1,9 +1,9 @@
 // Which further requests a server's first response causes.
 import { expect, it } from 'vitest';
-import { newChallenge, newSiteChallenge } from '../../../src/attestation/verdict/challenge.js';
-import { getWith, judgeUrl } from '../../../src/attestation/verdict/judge-url.js';
-import { certificate, testKey } from '../../support/mini-ca.js';
-import { TRUST } from '../../support/verifier/verdicts.js';
+import { newChallenge, newSiteChallenge } from '../../../src/attestation/verdict/challenge.ts';
+import { getWith, judgeUrl } from '../../../src/attestation/verdict/judge-url.ts';
+import { certificate, testKey } from '../../support/mini-ca.ts';
+import { TRUST } from '../../support/verifier/verdicts.ts';
 
 const ORDINARY = certificate({ subject: 'app', key: testKey('app') }).der;
 const LIST = `${'ab'.repeat(32)}  cert-app.invalid.pem\n`;

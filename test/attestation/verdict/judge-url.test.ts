@@ -6,16 +6,16 @@ import {
   judgeUrl,
   refusalOf,
   type UrlResponse,
-} from '../../../src/attestation/verdict/judge-url.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
-import { machineOf } from '../../support/development-kms.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { certificate, testKey } from '../../support/mini-ca.js';
-import { APP } from '../../support/verifier/machines.js';
-import { raCertificate } from '../../support/verifier/ra-certificate.js';
-import { rowOf, TRUST } from '../../support/verifier/verdicts.js';
-import { oneCheck } from '../../support/verifier/one-check.js';
+} from '../../../src/attestation/verdict/judge-url.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.ts';
+import { machineOf } from '../../support/development-kms.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { certificate, testKey } from '../../support/mini-ca.ts';
+import { APP } from '../../support/verifier/machines.ts';
+import { raCertificate } from '../../support/verifier/ra-certificate.ts';
+import { rowOf, TRUST } from '../../support/verifier/verdicts.ts';
+import { oneCheck } from '../../support/verifier/one-check.ts';
 
 const ADDRESS = 'https://app.invalid';
 const MACHINE = machineOf(APP);

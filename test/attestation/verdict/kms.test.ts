@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { readExpected } from '../../../src/attestation/verdict/expected-values.js';
-import { kmsChecks } from '../../../src/attestation/verdict/kms.js';
-import type { Expected } from '../../../src/attestation/verdict/options.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import type { AppInfo } from '../../../src/lib/x509/app-info-extension.js';
+import { readExpected } from '../../../src/attestation/verdict/expected-values.ts';
+import { kmsChecks } from '../../../src/attestation/verdict/kms.ts';
+import type { Expected } from '../../../src/attestation/verdict/options.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import type { AppInfo } from '../../../src/lib/x509/app-info-extension.ts';
 
 const [ROOT, OTHER] = ['c5'.repeat(91), 'ba'.repeat(91)];
 const MEASUREMENT = { mrAggregated: ['00'.repeat(32)] };

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { CHALLENGE, machineOn } from '../../support/verifier/machines.js';
-import { rowOf, verdictOn } from '../../support/verifier/verdicts.js';
+import { CHALLENGE, machineOn } from '../../support/verifier/machines.ts';
+import { rowOf, verdictOn } from '../../support/verifier/verdicts.ts';
 
 /** A verdict on a machine that has measured these events, each `name=payload`. */
 async function verdictAfter(events: readonly string[], ...accept: string[]) {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { ANY_TCB, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { demandedGpus, withGpuBinding } from '../../../src/attestation/verdict/gpu-demands.js';
-import { withPublished } from '../../../src/attestation/verdict/published.js';
-import { readRequest } from '../../../src/attestation/verdict/request.js';
+import { ANY_TCB, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { demandedGpus, withGpuBinding } from '../../../src/attestation/verdict/gpu-demands.ts';
+import { withPublished } from '../../../src/attestation/verdict/published.ts';
+import { readRequest } from '../../../src/attestation/verdict/request.ts';
 
 const read = (options: object) => readRequest({ at: new Date(0), ...options });
 const usage = (text: string) => expect.objectContaining({ code: 'USAGE', message: expect.stringContaining(text) });

@@ -1,14 +1,14 @@
 // What people read: each finding changes one row, and the summary names it.
 import { describe, expect, it } from 'vitest';
-import type { DeviceClaims } from '../../../src/attestation/gpu/claims.js';
-import { type Findings, firstRefusal } from '../../../src/attestation/verdict/check.js';
-import { gpuFacts } from '../../../src/attestation/verdict/gpu-facts.js';
-import { type GpuStatement, notProven } from '../../../src/attestation/verdict/gpu-statement.js';
-import { type Asked, rowsOf } from '../../../src/attestation/verdict/rows.js';
-import { isUndecided, summaryOf } from '../../../src/attestation/verdict/summary.js';
-import type { Check } from '../../../src/attestation/verdict/verdict.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { check, checksWith, failed } from '../../support/verifier/checks.js';
+import type { DeviceClaims } from '../../../src/attestation/gpu/claims.ts';
+import { type Findings, firstRefusal } from '../../../src/attestation/verdict/check.ts';
+import { gpuFacts } from '../../../src/attestation/verdict/gpu-facts.ts';
+import { type GpuStatement, notProven } from '../../../src/attestation/verdict/gpu-statement.ts';
+import { type Asked, rowsOf } from '../../../src/attestation/verdict/rows.ts';
+import { isUndecided, summaryOf } from '../../../src/attestation/verdict/summary.ts';
+import type { Check } from '../../../src/attestation/verdict/verdict.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { check, checksWith, failed } from '../../support/verifier/checks.ts';
 
 type More = Partial<Findings> & { asked?: Asked };
 

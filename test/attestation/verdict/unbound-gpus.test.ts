@@ -1,16 +1,16 @@
 import { describe, expect, it } from 'vitest';
-import { checkOf } from '../../../src/attestation/verdict/check.js';
-import { judgeAnswer, type Origin } from '../../../src/attestation/verdict/judge-answer.js';
+import { checkOf } from '../../../src/attestation/verdict/check.ts';
+import { judgeAnswer, type Origin } from '../../../src/attestation/verdict/judge-answer.ts';
 import {
   answerWithGpus,
   bootRecordOf,
   gpuEvent,
   machineWith,
   testGpus,
-} from '../../support/attestation/gpu-machine.js';
-import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
-import { rowOf, TRUST } from '../../support/verifier/verdicts.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+} from '../../support/attestation/gpu-machine.ts';
+import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.ts';
+import { rowOf, TRUST } from '../../support/verifier/verdicts.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const GPUS = testGpus(1);
 const OTHER = '01'.repeat(32);

@@ -1,7 +1,7 @@
 import { encode as encodeMsgpack } from '@msgpack/msgpack';
 import { describe, expect, it } from 'vitest';
-import type { Attestation, PlatformEvidence, RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import type { Attestation, PlatformEvidence, RuntimeEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'ATTESTATION_MALFORMED' });
 const many = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));

@@ -1,9 +1,9 @@
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import { deviceGpus, GPU_DEFAULTS } from '../../../src/attester/gpu/device-gpus.js';
-import { scratch } from '../../support/native/addon.js';
-import { buildLibrary } from '../../support/native/with-shim.js';
+import { deviceGpus, GPU_DEFAULTS } from '../../../src/attester/gpu/device-gpus.ts';
+import { scratch } from '../../support/native/addon.ts';
+import { buildLibrary } from '../../support/native/with-shim.ts';
 
 const library = buildLibrary('fake-nvml');
 let folder = '';

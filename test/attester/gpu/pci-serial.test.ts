@@ -1,8 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { pciSerialNumber } from '../../../src/attester/gpu/pci-serial.js';
-import { scratch } from '../../support/native/addon.js';
+import { pciSerialNumber } from '../../../src/attester/gpu/pci-serial.ts';
+import { scratch } from '../../support/native/addon.ts';
 
 const header = (id: number, next: number): number => next * 2 ** 20 + 2 ** 16 + id;
 const SERIAL = { 0x250: header(3, 0), 0x254: 0x89abcdef, 0x258: 0x01234567 };

@@ -1,19 +1,19 @@
 import { createHash } from 'node:crypto';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { withTpm as withProjectTpm, type TpmOptions } from '../../../src/attester/tpm/client.js';
-import { readNv } from '../../../src/attester/tpm/nv.js';
-import { extendPcr, readPcrs } from '../../../src/attester/tpm/pcr.js';
-import { makeTpmQuote, type BareTpmQuote } from '../../../src/attester/tpm/quote.js';
-import { parseTpmAttest } from '../../../src/attestation/tpm/attest.js';
-import { verifyTpmQuote } from '../../../src/attestation/tpm/verify.js';
-import { loadNative } from '../../../src/native/loader.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { expectFailure } from '../../support/native/addon.js';
-import { GCP_NV, provisionGcp, unprovisionGcp, type GcpKeys } from '../../support/native/fuse/gcp-tpm.js';
-import { seed } from '../../support/native/fuse/machine.js';
-import { mountDevices } from '../../support/native/fuse/mounted.js';
-import { NV, withTpm } from '../../support/native/fuse/tpm-client.js';
+import { withTpm as withProjectTpm, type TpmOptions } from '../../../src/attester/tpm/client.ts';
+import { readNv } from '../../../src/attester/tpm/nv.ts';
+import { extendPcr, readPcrs } from '../../../src/attester/tpm/pcr.ts';
+import { makeTpmQuote, type BareTpmQuote } from '../../../src/attester/tpm/quote.ts';
+import { parseTpmAttest } from '../../../src/attestation/tpm/attest.ts';
+import { verifyTpmQuote } from '../../../src/attestation/tpm/verify.ts';
+import { loadNative } from '../../../src/native/loader.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { expectFailure } from '../../support/native/addon.ts';
+import { GCP_NV, provisionGcp, unprovisionGcp, type GcpKeys } from '../../support/native/fuse/gcp-tpm.ts';
+import { seed } from '../../support/native/fuse/machine.ts';
+import { mountDevices } from '../../support/native/fuse/mounted.ts';
+import { NV, withTpm } from '../../support/native/fuse/tpm-client.ts';
 
 // Sends this project's TPM commands through its addon and the kernel to a TPM implementation of another project.
 

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import { TpmReader } from '../../../src/attestation/tpm/reader.js';
-import type { TpmClient } from '../../../src/attester/tpm/client.js';
-import { tpmSized, tpmU16 } from '../../../src/attester/tpm/marshal.js';
-import { readNv } from '../../../src/attester/tpm/nv.js';
-import { withSaltedSession } from '../../../src/attester/tpm/salted-session.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { TpmReader } from '../../../src/attestation/tpm/reader.ts';
+import type { TpmClient } from '../../../src/attester/tpm/client.ts';
+import { tpmSized, tpmU16 } from '../../../src/attester/tpm/marshal.ts';
+import { readNv } from '../../../src/attester/tpm/nv.ts';
+import { withSaltedSession } from '../../../src/attester/tpm/salted-session.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 /** A TPM that answers each named command with these parameters. */
 const answering = (parameters: Readonly<Record<string, Uint8Array[]>>): TpmClient => ({

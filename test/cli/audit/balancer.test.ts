@@ -1,15 +1,15 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
-import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { createAdminCall, OtherReplica } from '../../../src/cli/shared/admin/admin-client.js';
-import { linesOf, printed } from '../../support/kms/audit-files.js';
-import { newDirectory } from '../../support/kms/audit-log.js';
-import { recordReleases } from '../../support/kms/record-releases.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
-import { tcpBalancer } from '../../support/tcp-balancer.js';
+import { saveLogs } from '../../../src/cli/audit/fetch-logs.ts';
+import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.ts';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { createAdminCall, OtherReplica } from '../../../src/cli/shared/admin/admin-client.ts';
+import { linesOf, printed } from '../../support/kms/audit-files.ts';
+import { newDirectory } from '../../support/kms/audit-log.ts';
+import { recordReleases } from '../../support/kms/record-releases.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
+import { tcpBalancer } from '../../support/tcp-balancer.ts';
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
 

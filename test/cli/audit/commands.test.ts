@@ -1,11 +1,11 @@
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
-import { exportAudit, type ExportOptions, tailAudit } from '../../../src/cli/audit/releases.js';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { checkpointJson } from '../../../src/kms/audit/read-checkpoint.js';
-import { filesOf, FIRST_FILE, linesOf, logWith, printed, rehashed, textOf } from '../../support/kms/audit-files.js';
-import { auditKeys, newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.js';
+import { exportAudit, type ExportOptions, tailAudit } from '../../../src/cli/audit/releases.ts';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { checkpointJson } from '../../../src/kms/audit/read-checkpoint.ts';
+import { filesOf, FIRST_FILE, linesOf, logWith, printed, rehashed, textOf } from '../../support/kms/audit-files.ts';
+import { auditKeys, newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.ts';
 
 const APP = 'ab'.repeat(20);
 

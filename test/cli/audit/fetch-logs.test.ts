@@ -1,11 +1,11 @@
 import { cpSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
-import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
-import { testApp } from '../../support/development-kms.js';
-import { FIRST_FILE, linesOf } from '../../support/kms/audit-files.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
-import { typedCall } from '../../support/kms/either-call.js';
+import { saveLogs } from '../../../src/cli/audit/fetch-logs.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { FIRST_FILE, linesOf } from '../../support/kms/audit-files.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
+import { typedCall } from '../../support/kms/either-call.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 afterEach(stopAll);

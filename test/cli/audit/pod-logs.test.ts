@@ -4,14 +4,14 @@ import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { pino } from 'pino';
 import { expect, it, onTestFinished } from 'vitest';
-import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
-import { verifyAudit, type VerifyAuditOptions } from '../../../src/cli/audit/verify.js';
-import { AuditLog } from '../../../src/kms/audit/audit-log.js';
-import { processLogStore } from '../../../src/kms/audit/process-log-store.js';
-import { readProcessLogs } from '../../../src/kms/audit/process-logs.js';
-import { checkpointJson } from '../../../src/kms/audit/read-checkpoint.js';
-import { printed, textOf } from '../../support/kms/audit-files.js';
-import { auditKeys, newDirectory, releaseTo, root } from '../../support/kms/audit-log.js';
+import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.ts';
+import { verifyAudit, type VerifyAuditOptions } from '../../../src/cli/audit/verify.ts';
+import { AuditLog } from '../../../src/kms/audit/audit-log.ts';
+import { processLogStore } from '../../../src/kms/audit/process-log-store.ts';
+import { readProcessLogs } from '../../../src/kms/audit/process-logs.ts';
+import { checkpointJson } from '../../../src/kms/audit/read-checkpoint.ts';
+import { printed, textOf } from '../../support/kms/audit-files.ts';
+import { auditKeys, newDirectory, releaseTo, root } from '../../support/kms/audit-log.ts';
 
 /** Header, start, signature, releases 4 to 8, signature, and a line that quotes a client. */
 async function pod(hostname: string) {

@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import { exportAudit, type ExportOptions } from '../../../src/cli/audit/releases.js';
-import { recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
-import { filesOf, linesOf, printed, rehashed, textOf } from '../../support/kms/audit-files.js';
-import { newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.js';
+import { exportAudit, type ExportOptions } from '../../../src/cli/audit/releases.ts';
+import { recordLine, statedEnd } from '../../../src/kms/audit/chain.ts';
+import { filesOf, linesOf, printed, rehashed, textOf } from '../../support/kms/audit-files.ts';
+import { newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.ts';
 
 const [EARLY_APP, APP] = ['cd'.repeat(20), 'ab'.repeat(20)];
 const day = (number: number): string => new Date(Date.UTC(2026, 0, number)).toISOString();

@@ -1,14 +1,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { checkpointsFrom } from '../../../src/cli/audit/checkpoints.js';
-import { processLogsIn } from '../../../src/cli/audit/process-log-file.js';
-import { tailAudit, type TailOptions } from '../../../src/cli/audit/releases.js';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { FIRST_FILE, logWith, printed } from '../../support/kms/audit-files.js';
-import { newDirectory } from '../../support/kms/audit-log.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { checkpointsFrom } from '../../../src/cli/audit/checkpoints.ts';
+import { processLogsIn } from '../../../src/cli/audit/process-log-file.ts';
+import { tailAudit, type TailOptions } from '../../../src/cli/audit/releases.ts';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { FIRST_FILE, logWith, printed } from '../../support/kms/audit-files.ts';
+import { newDirectory } from '../../support/kms/audit-log.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const usage = (text: string) => ({ status: 2, out: [], err: expect.stringContaining(text) });
 const tail = (path: string | undefined, options: Partial<TailOptions>) =>

@@ -2,17 +2,17 @@ import { appendFileSync, cpSync, readFileSync, renameSync, rmSync, utimesSync, w
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, expect, it, vi } from 'vitest';
-import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
-import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
-import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
-import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
-import { firstRecordOf } from '../../../src/kms/audit/segment-files.js';
-import { summarize } from '../../../src/kms/audit/summary.js';
-import { testApp } from '../../support/development-kms.js';
-import { filesOf, FIRST_FILE, linesOf, printed, textOf } from '../../support/kms/audit-files.js';
-import { recordReleases } from '../../support/kms/record-releases.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
+import { saveLogs } from '../../../src/cli/audit/fetch-logs.ts';
+import { verifyAudit } from '../../../src/cli/audit/verify.ts';
+import { acknowledge } from '../../../src/cli/kms/acknowledge.ts';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.ts';
+import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.ts';
+import { firstRecordOf } from '../../../src/kms/audit/segment-files.ts';
+import { summarize } from '../../../src/kms/audit/summary.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { filesOf, FIRST_FILE, linesOf, printed, textOf } from '../../support/kms/audit-files.ts';
+import { recordReleases } from '../../support/kms/record-releases.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 afterEach(stopAll);

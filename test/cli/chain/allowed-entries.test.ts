@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, filled } from '../../support/chain/machines.js';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, filled } from '../../support/chain/machines.ts';
 
 it.each(['old', 'epochs'] as const)('check lists what %s contracts allow, with what waits', async (generation) => {
   const { run, complete, propose } = await startGoverned(generation);

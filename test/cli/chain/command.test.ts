@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { runChainCommand } from '../../../src/cli/chain/command.js';
-import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import { OWNER } from '../../../src/cli/dev/chain/development-chain.js';
-import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../src/kms/policy/chain/abi.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRootCa } from '../../../src/lib/x509/profiles.js';
-import { runScript } from '../../support/chain/cast.js';
+import { runChainCommand } from '../../../src/cli/chain/command.ts';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.ts';
+import { OWNER } from '../../../src/cli/dev/chain/development-chain.ts';
+import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../src/kms/policy/chain/abi.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRootCa } from '../../../src/lib/x509/profiles.ts';
+import { runScript } from '../../support/chain/cast.ts';
 import {
   activateRoot,
   addRoot,
@@ -24,12 +24,12 @@ import {
   MEASUREMENT,
   OS_IMAGE,
   steppedPolicy,
-} from '../../support/chain/machines.js';
-import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
-import { startTestChain, type TestChain } from '../../support/chain/test-chain.js';
-import { openLog, releaseTo } from '../../support/kms/audit-log.js';
-import { vectorText } from '../../support/recorded-kms.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../support/chain/machines.ts';
+import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.ts';
+import { startTestChain, type TestChain } from '../../support/chain/test-chain.ts';
+import { openLog, releaseTo } from '../../support/kms/audit-log.ts';
+import { vectorText } from '../../support/recorded-kms.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const VERSION = { appId: APP_ID, composeHash: [COMPOSE] };
 const IMAGE = { osImage: [OS_IMAGE] };

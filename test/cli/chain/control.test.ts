@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { type Hex, keccak, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
-import { Governance } from '../../support/chain/governance.js';
-import { startGoverned } from '../../support/chain/governed.js';
-import { filled } from '../../support/chain/machines.js';
+import { type Hex, keccak, ZERO_HASH } from '../../../src/kms/policy/chain/abi.ts';
+import { Governance } from '../../support/chain/governance.ts';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { filled } from '../../support/chain/machines.ts';
 
 it('`check` names those who control the timelock now', { timeout: 60_000 }, async () => {
   const { run, governance, chain } = await startGoverned();

@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { runChainCommand } from '../../../src/cli/chain/command.js';
-import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import { runScript } from '../../support/chain/cast.js';
-import { addRoot, APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.js';
-import { startTestChain, type TestChain } from '../../support/chain/test-chain.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { runChainCommand } from '../../../src/cli/chain/command.ts';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.ts';
+import { runScript } from '../../support/chain/cast.ts';
+import { addRoot, APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.ts';
+import { startTestChain, type TestChain } from '../../support/chain/test-chain.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const VERSION = { appId: APP_ID, composeHash: [COMPOSE] };
 const MACHINE = { ...VERSION, osImage: [OS_IMAGE] };

@@ -1,12 +1,12 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
-import { argumentsOf, selectorOf } from '../../../src/cli/chain/known-calls.js';
-import { readBatch } from '../../../src/cli/chain/safe-batch.js';
-import { contractFunction, type Hex, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
-import { multiSendData } from '../../support/chain/governance.js';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, COMPOSE, filled, OS_IMAGE } from '../../support/chain/machines.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { argumentsOf, selectorOf } from '../../../src/cli/chain/known-calls.ts';
+import { readBatch } from '../../../src/cli/chain/safe-batch.ts';
+import { contractFunction, type Hex, ZERO_HASH } from '../../../src/kms/policy/chain/abi.ts';
+import { multiSendData } from '../../support/chain/governance.ts';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, COMPOSE, filled, OS_IMAGE } from '../../support/chain/machines.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 const STRANGER = filled(9, 20);

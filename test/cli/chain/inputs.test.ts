@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { chainCommand } from '../../../src/cli/chain/definition.js';
-import { readInputs } from '../../../src/cli/chain/inputs.js';
-import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import { scratch } from '../../support/native/addon.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { chainCommand } from '../../../src/cli/chain/definition.ts';
+import { readInputs } from '../../../src/cli/chain/inputs.ts';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.ts';
+import { scratch } from '../../support/native/addon.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const appId = `0x${'ab'.repeat(20)}` as const;
 

@@ -1,10 +1,10 @@
 import { describe, expect, it, vi } from 'vitest';
-import { nameMarker } from '../../../src/cli/chain/known-calls.js';
-import { bytecode, OWNER } from '../../../src/cli/dev/chain/development-chain.js';
-import { type AbiValue, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
-import { runScript } from '../../support/chain/cast.js';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, DEVICE, filled, OS_IMAGE } from '../../support/chain/machines.js';
+import { nameMarker } from '../../../src/cli/chain/known-calls.ts';
+import { bytecode, OWNER } from '../../../src/cli/dev/chain/development-chain.ts';
+import { type AbiValue, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../../src/kms/policy/chain/abi.ts';
+import { runScript } from '../../support/chain/cast.ts';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, DEVICE, filled, OS_IMAGE } from '../../support/chain/machines.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 const FACTORY = 'deployAndRegisterApp(address,bool,bool,bool,bytes32,bytes32)';

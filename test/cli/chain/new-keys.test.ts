@@ -1,15 +1,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { runChainCommand } from '../../../src/cli/chain/command.js';
-import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import type { Hex } from '../../../src/kms/policy/chain/abi.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { runScript } from '../../support/chain/cast.js';
-import { addRoot, APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.js';
-import { startTestChain, type TestChain } from '../../support/chain/test-chain.js';
-import { scratch } from '../../support/native/addon.js';
+import { runChainCommand } from '../../../src/cli/chain/command.ts';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.ts';
+import type { Hex } from '../../../src/kms/policy/chain/abi.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { runScript } from '../../support/chain/cast.ts';
+import { addRoot, APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.ts';
+import { startTestChain, type TestChain } from '../../support/chain/test-chain.ts';
+import { scratch } from '../../support/native/addon.ts';
 
 let node: TestChain;
 

@@ -1,12 +1,12 @@
 // The commands behind providers with the limits of real ones, on a chain with the pace of Base.
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { runChainCommand } from '../../../src/cli/chain/command.js';
-import { contractFunction } from '../../../src/kms/policy/chain/abi.js';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, COMPOSE, filled } from '../../support/chain/machines.js';
-import { aged, distant, lateOnce, searching } from '../../support/chain/providers.js';
-import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
-import { startTestChain } from '../../support/chain/test-chain.js';
+import { runChainCommand } from '../../../src/cli/chain/command.ts';
+import { contractFunction } from '../../../src/kms/policy/chain/abi.ts';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, COMPOSE, filled } from '../../support/chain/machines.ts';
+import { aged, distant, lateOnce, searching } from '../../support/chain/providers.ts';
+import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.ts';
+import { startTestChain } from '../../support/chain/test-chain.ts';
 
 vi.setConfig({ testTimeout: 180_000 });
 const DAY = 43_200;

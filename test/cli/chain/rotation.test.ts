@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.js';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 const KMS = { osImage: [OS_IMAGE], mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE] };

@@ -1,11 +1,11 @@
 // The commands behind three providers, of which one has missed the last change.
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, COMPOSE, filled } from '../../support/chain/machines.js';
-import { distant, inventing, stuckAt } from '../../support/chain/providers.js';
-import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
-import { startRegistered } from '../../support/cli/registered-machine.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, COMPOSE, filled } from '../../support/chain/machines.ts';
+import { distant, inventing, stuckAt } from '../../support/chain/providers.ts';
+import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.ts';
+import { startRegistered } from '../../support/cli/registered-machine.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 const down: Behaviour = async () => 502;

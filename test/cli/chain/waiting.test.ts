@@ -1,13 +1,13 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { contractFunction, type Hex, keccak, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
-import { runScript } from '../../support/chain/cast.js';
-import { Governance } from '../../support/chain/governance.js';
-import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.js';
-import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { contractFunction, type Hex, keccak, ZERO_HASH } from '../../../src/kms/policy/chain/abi.ts';
+import { runScript } from '../../support/chain/cast.ts';
+import { Governance } from '../../support/chain/governance.ts';
+import { startGoverned } from '../../support/chain/governed.ts';
+import { APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.ts';
+import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 const IMAGE = { osImage: [OS_IMAGE] };

@@ -3,26 +3,26 @@ import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
-import type { ImportOptions } from '../../../src/cli/collateral/import.js';
-import { importIntoCache } from '../../support/collateral-import.js';
-import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { parseRecording, recordingJson, type RecordedAnswer } from '../../../src/attestation/recording.js';
-import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { snpLaunchDigest } from '../../../src/simulator/snp/snp-machine.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
+import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.ts';
+import type { ImportOptions } from '../../../src/cli/collateral/import.ts';
+import { importIntoCache } from '../../support/collateral-import.ts';
+import { runCollateralShow } from '../../../src/cli/collateral/show.ts';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { parseRecording, recordingJson, type RecordedAnswer } from '../../../src/attestation/recording.ts';
+import { parseSnpReport } from '../../../src/attestation/sev-snp/report.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.ts';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { snpLaunchDigest } from '../../../src/simulator/snp/snp-machine.ts';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { type FakeServer, startFakeServer } from '../../support/http-fake.ts';
 import {
   attestedClient,
   clock,
@@ -34,10 +34,10 @@ import {
   SEED,
   testApp,
   type Workspace,
-} from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+} from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const DAY = 86_400;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');

@@ -5,21 +5,21 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
-import { collateralKey } from '../../../src/attestation/collateral.js';
-import { answersOfCollateral } from '../../../src/attestation/dcap/answers-of-collateral.js';
-import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
-import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { addPlaceOptions } from '../../../src/cli/shared-options.js';
-import { runVerify } from '../../../src/cli/verify/command.js';
-import { evidenceIndex } from '../../support/attestation/evidence-index.js';
-import { vector, vectorText } from '../../support/vectors.js';
-import { startFakeServer, type FakeServer } from '../../support/http-fake.js';
-import { DAY, forged, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.js';
-import { clock, machineOf, testApp } from '../../support/development-kms.js';
+import { collateralKey } from '../../../src/attestation/collateral.ts';
+import { answersOfCollateral } from '../../../src/attestation/dcap/answers-of-collateral.ts';
+import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.ts';
+import { runCollateralShow } from '../../../src/cli/collateral/show.ts';
+import { addPlaceOptions } from '../../../src/cli/shared-options.ts';
+import { runVerify } from '../../../src/cli/verify/command.ts';
+import { evidenceIndex } from '../../support/attestation/evidence-index.ts';
+import { vector, vectorText } from '../../support/vectors.ts';
+import { startFakeServer, type FakeServer } from '../../support/http-fake.ts';
+import { DAY, forged, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.ts';
+import { clock, machineOf, testApp } from '../../support/development-kms.ts';
 import {
   directory,
   fakes,
@@ -31,9 +31,9 @@ import {
   places,
   root,
   useFixture,
-} from '../../support/cli/collateral-fixture.js';
-import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
-import { ONE_CHECK, oneCheckOfCommand } from '../../support/verifier/one-check.js';
+} from '../../support/cli/collateral-fixture.ts';
+import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.ts';
+import { ONE_CHECK, oneCheckOfCommand } from '../../support/verifier/one-check.ts';
 
 useFixture();
 

@@ -1,19 +1,19 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { importIntoCache } from '../../support/collateral-import.js';
-import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
-import { quoteIn } from '../../../src/cli/collateral/request.js';
-import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
-import { recordedSources } from '../../../src/attestation/sources.js';
-import type { DevelopmentStatus } from '../../../src/simulator/gpu/gpu-status.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { saveGpuResponses } from '../../../src/verifier/collateral/gpu-store.js';
-import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
+import { runCollateralFetch } from '../../../src/cli/collateral/fetch.ts';
+import { importIntoCache } from '../../support/collateral-import.ts';
+import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.ts';
+import { quoteIn } from '../../../src/cli/collateral/request.ts';
+import { runCollateralShow } from '../../../src/cli/collateral/show.ts';
+import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.ts';
+import { recordedSources } from '../../../src/attestation/sources.ts';
+import type { DevelopmentStatus } from '../../../src/simulator/gpu/gpu-status.ts';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { saveGpuResponses } from '../../../src/verifier/collateral/gpu-store.ts';
+import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.ts';
 import {
   answerWithGpus,
   bootRecordOf,
@@ -21,9 +21,9 @@ import {
   gpuQuestionsOf,
   machineWith,
   testGpus,
-} from '../../support/attestation/gpu-machine.js';
-import { startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.js';
-import { sampleGpu } from '../../support/attestation/sample-gpu.js';
+} from '../../support/attestation/gpu-machine.ts';
+import { startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.ts';
+import { sampleGpu } from '../../support/attestation/sample-gpu.ts';
 import {
   directory,
   fakes,
@@ -33,9 +33,9 @@ import {
   pccs,
   places,
   useFixture,
-} from '../../support/cli/collateral-fixture.js';
-import { verify } from '../../support/cli/machines.js';
-import { clock, SEED } from '../../support/development-kms.js';
+} from '../../support/cli/collateral-fixture.ts';
+import { verify } from '../../support/cli/machines.ts';
+import { clock, SEED } from '../../support/development-kms.ts';
 
 useFixture();
 

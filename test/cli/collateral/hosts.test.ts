@@ -1,12 +1,12 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { importIntoCache } from '../../support/collateral-import.js';
-import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
-import { dstack } from '../../support/bin/run-dstack.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { runCollateralFetch } from '../../../src/cli/collateral/fetch.ts';
+import { importIntoCache } from '../../support/collateral-import.ts';
+import { runCollateralShow } from '../../../src/cli/collateral/show.ts';
+import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
 import {
   directory,
   fakes,
@@ -16,10 +16,10 @@ import {
   places,
   root,
   useFixture,
-} from '../../support/cli/collateral-fixture.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { NOW, signedCollateral } from '../../support/signed-collateral.js';
-import { ONE_CHECK } from '../../support/verifier/one-check.js';
+} from '../../support/cli/collateral-fixture.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { NOW, signedCollateral } from '../../support/signed-collateral.ts';
+import { ONE_CHECK } from '../../support/verifier/one-check.ts';
 
 useFixture();
 const [host, neighbour] = [tdxHost(5), tdxHost(6)];

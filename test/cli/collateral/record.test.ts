@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { parseRecording } from '../../../src/attestation/recording.js';
-import { addToRecording } from '../../../src/cli/collateral/record.js';
+import { parseRecording } from '../../../src/attestation/recording.ts';
+import { addToRecording } from '../../../src/cli/collateral/record.ts';
 
 const answersTo = (...urls: string[]) => urls.map((url) => ({ url, status: 200, headers: {}, body: new Uint8Array() }));
 

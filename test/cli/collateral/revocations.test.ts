@@ -2,19 +2,19 @@
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createCollateralSources, type SourcePlaces } from '../../../src/app/collateral-sources.js';
-import type { CollateralGetter, QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { acceptCollateral } from '../../../src/attestation/dcap/accept-collateral.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
-import { contentsOfFile } from '../../../src/cli/collateral/contents.js';
-import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { importIntoCache } from '../../support/collateral-import.js';
-import { directorySources } from '../../../src/cli/collateral/directory-sources.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { createDevelopmentTdxPki, pckCrl, rootCaCrl } from '../../../src/simulator/tdx/tdx-pki.js';
+import { createCollateralSources, type SourcePlaces } from '../../../src/app/collateral-sources.ts';
+import type { CollateralGetter, QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { acceptCollateral } from '../../../src/attestation/dcap/accept-collateral.ts';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.ts';
+import { contentsOfFile } from '../../../src/cli/collateral/contents.ts';
+import { runCollateralFetch } from '../../../src/cli/collateral/fetch.ts';
+import { importIntoCache } from '../../support/collateral-import.ts';
+import { directorySources } from '../../../src/cli/collateral/directory-sources.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { createDevelopmentTdxPki, pckCrl, rootCaCrl } from '../../../src/simulator/tdx/tdx-pki.ts';
 import {
   directory,
   FMSPC,
@@ -25,9 +25,9 @@ import {
   places,
   root,
   useFixture,
-} from '../../support/cli/collateral-fixture.js';
-import { datedCollateral, DAY, forged, NOW, pki, signedByAnother, WANTED } from '../../support/signed-collateral.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
+} from '../../support/cli/collateral-fixture.ts';
+import { datedCollateral, DAY, forged, NOW, pki, signedByAnother, WANTED } from '../../support/signed-collateral.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
 
 useFixture();
 

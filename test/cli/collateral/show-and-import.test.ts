@@ -1,16 +1,16 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { runCollateralImport } from '../../../src/cli/collateral/import.js';
-import { importIntoCache } from '../../support/collateral-import.js';
-import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
-import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
-import { directory, file, FMSPC, io, root, useFixture } from '../../support/cli/collateral-fixture.js';
+import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { runCollateralImport } from '../../../src/cli/collateral/import.ts';
+import { importIntoCache } from '../../support/collateral-import.ts';
+import { runCollateralShow } from '../../../src/cli/collateral/show.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.ts';
+import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.ts';
+import { directory, file, FMSPC, io, root, useFixture } from '../../support/cli/collateral-fixture.ts';
 
 useFixture();
 

@@ -1,13 +1,13 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
-import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { importIntoCache } from '../../support/collateral-import.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.ts';
+import { runCollateralFetch } from '../../../src/cli/collateral/fetch.ts';
+import { importIntoCache } from '../../support/collateral-import.ts';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
 import {
   directory,
   file,
@@ -18,8 +18,8 @@ import {
   places,
   root,
   useFixture,
-} from '../../support/cli/collateral-fixture.js';
-import { SEED } from '../../support/development-kms.js';
+} from '../../support/cli/collateral-fixture.ts';
+import { SEED } from '../../support/development-kms.ts';
 import {
   datedCollateral,
   DAY,
@@ -27,7 +27,7 @@ import {
   signedByAnother,
   signedCollateral,
   WANTED,
-} from '../../support/signed-collateral.js';
+} from '../../support/signed-collateral.ts';
 
 useFixture();
 

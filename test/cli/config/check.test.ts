@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { checkConfig, type ServiceName } from '../../../src/cli/config/check.js';
-import { loadConfigFile } from '../../../src/lib/config/load-file.js';
-import { type AgentDirectory, createAgentDirectory, type DirectoryOptions } from '../../support/agent-directory.js';
-import { dstack } from '../../support/bin/run-dstack.js';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { checkConfig, type ServiceName } from '../../../src/cli/config/check.ts';
+import { loadConfigFile } from '../../../src/lib/config/load-file.ts';
+import { type AgentDirectory, createAgentDirectory, type DirectoryOptions } from '../../support/agent-directory.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
 
 function directory(options?: DirectoryOptions): AgentDirectory {
   const made = createAgentDirectory(options);

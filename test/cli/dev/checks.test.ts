@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
-import { expectEqual, expectTrue, runChecks, success } from '../../../src/cli/dev/checks.js';
-import { writeExpectFile } from '../../../src/cli/dev/expectations.js';
-import type { CompleteResponse } from '../../../src/cli/dev/http.js';
-import { acceptedByCommand, gpusAcceptedByCommand } from '../../../src/cli/dev/verify-evidence.js';
-import { createWorkspace } from '../../../src/cli/dev/workspace.js';
-import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { listening } from '../../support/cli/doctor.js';
-import { project } from '../../support/cli/project.js';
-import { rootOf } from '../../support/cli/registered-machine.js';
+import { expectEqual, expectTrue, runChecks, success } from '../../../src/cli/dev/checks.ts';
+import { writeExpectFile } from '../../../src/cli/dev/expectations.ts';
+import type { CompleteResponse } from '../../../src/cli/dev/http.ts';
+import { acceptedByCommand, gpusAcceptedByCommand } from '../../../src/cli/dev/verify-evidence.ts';
+import { createWorkspace } from '../../../src/cli/dev/workspace.ts';
+import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { listening } from '../../support/cli/doctor.ts';
+import { project } from '../../support/cli/project.ts';
+import { rootOf } from '../../support/cli/registered-machine.ts';
 
 it.each([
   ['count: got "1", want 1', () => expectEqual('1', 1, 'count')],

@@ -2,7 +2,7 @@ import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { pollSaves } from '../../../src/cli/dev/compose-agents.js';
+import { pollSaves } from '../../../src/cli/dev/compose-agents.ts';
 
 function project() {
   const folder = mkdtempSync(join(tmpdir(), 'saves-'));

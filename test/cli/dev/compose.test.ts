@@ -15,13 +15,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { sealEnv } from '../../../src/client/index.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { System } from '../../../src/cli/dev/bring-up.js';
-import { withEditLock } from '../../../src/cli/policy/edit-lock.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { root } from '../../support/packed-package.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { sealEnv } from '../../../src/client/index.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import type { System } from '../../../src/cli/dev/bring-up.ts';
+import { withEditLock } from '../../../src/cli/policy/edit-lock.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { root } from '../../support/packed-package.ts';
 
 // One development system with two applications. Each test continues from the one before.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });

@@ -2,11 +2,11 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readExpectIn } from '../../../src/cli/shared/project/project.js';
-import { DIGEST, newRoot } from '../../support/cli/project.js';
-import { scratch } from '../../support/native/addon.js';
-import { root } from '../../support/packed-package.js';
-import { runShown } from '../../support/shown-command.js';
+import { readExpectIn } from '../../../src/cli/shared/project/project.ts';
+import { DIGEST, newRoot } from '../../support/cli/project.ts';
+import { scratch } from '../../support/native/addon.ts';
+import { root } from '../../support/packed-package.ts';
+import { runShown } from '../../support/shown-command.ts';
 
 const PRODUCTION = `--root-ca ${newRoot()} --os-image ${'cd'.repeat(32)}`;
 const BOTH = '--compose pay/docker-compose.yaml --compose mail/docker-compose.yaml';

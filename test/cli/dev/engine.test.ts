@@ -1,8 +1,8 @@
 import { chmodSync } from 'node:fs';
 import { delimiter } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { docker } from '../../../src/cli/dev/containers/engine.js';
-import { project } from '../../support/cli/project.js';
+import { docker } from '../../../src/cli/dev/containers/engine.ts';
+import { project } from '../../support/cli/project.ts';
 
 /** Runs a script as `docker`, and aborts it at its first line. */
 async function aborted(script: string): Promise<{ lines: string[]; ended: Promise<unknown> }> {

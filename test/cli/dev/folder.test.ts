@@ -11,12 +11,12 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { kmsEvidenceTable } from '../../../src/kms/config/kms-evidence-config.js';
-import { checkFixedSettings } from '../../../src/cli/dev/system.js';
-import { openFolder, readManifest, writeManifest } from '../../../src/cli/shared/development/folder.js';
-import { editedFiles, readSettings, updateSettings } from '../../../src/cli/dev/generated-files.js';
-import { mergeEdits, valueAt } from '../../../src/cli/dev/merge-edits.js';
-import { type Application, createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
+import { kmsEvidenceTable } from '../../../src/kms/config/kms-evidence-config.ts';
+import { checkFixedSettings } from '../../../src/cli/dev/system.ts';
+import { openFolder, readManifest, writeManifest } from '../../../src/cli/shared/development/folder.ts';
+import { editedFiles, readSettings, updateSettings } from '../../../src/cli/dev/generated-files.ts';
+import { mergeEdits, valueAt } from '../../../src/cli/dev/merge-edits.ts';
+import { type Application, createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.ts';
 
 let folder: string;
 beforeEach(() => void (folder = mkdtempSync(join(tmpdir(), 'dev-'))));

@@ -2,9 +2,9 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { freePort } from '../../../src/cli/dev/free-port.js';
-import { commandsOf, homeFolder, paste, spawnDev, startDev } from '../../support/bin/dev.js';
-import { serve } from '../../support/chromium.js';
+import { freePort } from '../../../src/cli/dev/free-port.ts';
+import { commandsOf, homeFolder, paste, spawnDev, startDev } from '../../support/bin/dev.ts';
+import { serve } from '../../support/chromium.ts';
 
 test.each([
   ['/clone/scripts/start.mjs', ['--onboard'], '`npm start -- --onboard --kms-port 0 --agent-port 0`'],

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { stepToKeys } from '../../../src/cli/dev/next-steps.js';
-import { createWorkspace } from '../../../src/cli/dev/workspace.js';
-import { scratch } from '../../support/native/addon.js';
+import { stepToKeys } from '../../../src/cli/dev/next-steps.ts';
+import { createWorkspace } from '../../../src/cli/dev/workspace.ts';
+import { scratch } from '../../support/native/addon.ts';
 
 const APP = '11'.repeat(20);
 const HASH = '22'.repeat(32);

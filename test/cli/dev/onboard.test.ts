@@ -1,8 +1,8 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
-import type { System } from '../../../src/cli/dev/bring-up.js';
-import { commandsOf, homeFolder, paste, spawnDev } from '../../support/bin/dev.js';
+import type { System } from '../../../src/cli/dev/bring-up.ts';
+import { commandsOf, homeFolder, paste, spawnDev } from '../../support/bin/dev.ts';
 
 vi.setConfig({ testTimeout: 180_000 });
 

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import type { System } from '../../../src/cli/dev/bring-up.js';
-import type { ComposeApplication } from '../../../src/cli/dev/compose-application.js';
-import { openSecrets, sealSecrets } from '../../../src/cli/dev/containers/secrets.js';
-import { project } from '../../support/cli/project.js';
-import { listening } from '../../support/cli/doctor.js';
+import type { System } from '../../../src/cli/dev/bring-up.ts';
+import type { ComposeApplication } from '../../../src/cli/dev/compose-application.ts';
+import { openSecrets, sealSecrets } from '../../../src/cli/dev/containers/secrets.ts';
+import { project } from '../../support/cli/project.ts';
+import { listening } from '../../support/cli/doctor.ts';
 
 it('starts no containers with values that a machine would refuse', async () => {
   const p = await project({ '.env': 'PORT=http' });

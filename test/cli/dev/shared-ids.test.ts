@@ -1,8 +1,8 @@
 import { cpSync, mkdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { otherApplications, sharedIdWarnings } from '../../../src/cli/dev/shared-ids.js';
-import { readAppCompose } from '../../../src/cli/shared/project/project.js';
-import { DIGEST, newRoot, osImage, project } from '../../support/cli/project.js';
+import { otherApplications, sharedIdWarnings } from '../../../src/cli/dev/shared-ids.ts';
+import { readAppCompose } from '../../../src/cli/shared/project/project.ts';
+import { DIGEST, newRoot, osImage, project } from '../../support/cli/project.ts';
 
 const [ONE, TWO] = ['01'.repeat(20), '02'.repeat(20)];
 

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { scratch } from '../../support/native/addon.js';
-import { root } from '../../support/packed-package.js';
+import { scratch } from '../../support/native/addon.ts';
+import { root } from '../../support/packed-package.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

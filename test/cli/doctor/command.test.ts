@@ -4,16 +4,16 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, it } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { withoutCredentials } from '../../../src/cli/doctor/finding.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { DSTACK } from '../../support/bin/command.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { CLOSED, doctor, listening, site, vendors } from '../../support/cli/doctor.js';
-import { startMachine } from '../../support/cli/machines.js';
-import { SEED } from '../../support/development-kms.js';
-import { agentDirectory, clock, startAgent } from '../../support/running-agent.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { withoutCredentials } from '../../../src/cli/doctor/finding.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { DSTACK } from '../../support/bin/command.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { CLOSED, doctor, listening, site, vendors } from '../../support/cli/doctor.ts';
+import { startMachine } from '../../support/cli/machines.ts';
+import { SEED } from '../../support/development-kms.ts';
+import { agentDirectory, clock, startAgent } from '../../support/running-agent.ts';
 
 const DAY = 86_400;
 const OTHER_PIN = generateKeyPairSync('ec', { namedCurve: 'P-256' })

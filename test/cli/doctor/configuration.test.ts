@@ -1,10 +1,10 @@
 import { chmodSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { checkConfig } from '../../../src/cli/config/check.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import type { DirectoryOptions } from '../../support/agent-directory.js';
-import { fixtureFile } from '../../support/agent-fixture.js';
-import { CLOSED, doctor, site } from '../../support/cli/doctor.js';
+import { checkConfig } from '../../../src/cli/config/check.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import type { DirectoryOptions } from '../../support/agent-directory.ts';
+import { fixtureFile } from '../../support/agent-fixture.ts';
+import { CLOSED, doctor, site } from '../../support/cli/doctor.ts';
 
 interface Fault {
   readonly files?: DirectoryOptions;

@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { SEED } from '../../support/agent-directory.js';
-import { CLOSED, doctor, site, vendors } from '../../support/cli/doctor.js';
-import { PLATFORMS, startMachine, verify } from '../../support/cli/machines.js';
-import { IMAGE } from '../../support/development-kms.js';
-import { clock } from '../../support/running-agent.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { SEED } from '../../support/agent-directory.ts';
+import { CLOSED, doctor, site, vendors } from '../../support/cli/doctor.ts';
+import { PLATFORMS, startMachine, verify } from '../../support/cli/machines.ts';
+import { IMAGE } from '../../support/development-kms.ts';
+import { clock } from '../../support/running-agent.ts';
 
 const SECRET = 'hunter2-hunter2-hunter2-hunter2-hunter2';
 

@@ -1,12 +1,12 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { developmentShell } from '../../support/cli/development-shell.js';
-import { keptFileWarnings } from '../../../src/cli/env/kept-files.js';
-import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
-import { sealFile } from '../../../src/cli/env/seal.js';
-import { IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { io } from '../../support/cli/collateral-fixture.js';
+import { developmentShell } from '../../support/cli/development-shell.ts';
+import { keptFileWarnings } from '../../../src/cli/env/kept-files.ts';
+import { parseAppCompose } from '../../../src/guest-agent/app-compose.ts';
+import { sealFile } from '../../../src/cli/env/seal.ts';
+import { IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { io } from '../../support/cli/collateral-fixture.ts';
 
 const COMPOSE = `services:
   web:

@@ -2,11 +2,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { valueWarnings } from '../../../src/cli/env/value-warnings.js';
-import { asDelivered } from '../../../src/cli/dev/containers/environment-file.js';
-import { dotenvEntries, parseDotenv } from '../../../src/lib/encoding/dotenv.js';
-import { composeConfig, needsCompose } from '../../support/cli/real-compose.js';
-import { scratch } from '../../support/native/addon.js';
+import { valueWarnings } from '../../../src/cli/env/value-warnings.ts';
+import { asDelivered } from '../../../src/cli/dev/containers/environment-file.ts';
+import { dotenvEntries, parseDotenv } from '../../../src/lib/encoding/dotenv.ts';
+import { composeConfig, needsCompose } from '../../support/cli/real-compose.ts';
+import { scratch } from '../../support/native/addon.ts';
 
 const warningsOf = (text: string): string[] => valueWarnings(dotenvEntries(text), text);
 

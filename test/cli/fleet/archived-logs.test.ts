@@ -1,11 +1,11 @@
 import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { APP, Operator } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { FIRST_FILE } from '../../support/kms/audit-files.js';
-import { recordReleases } from '../../support/kms/record-releases.js';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { APP, Operator } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { FIRST_FILE } from '../../support/kms/audit-files.ts';
+import { recordReleases } from '../../support/kms/record-releases.ts';
 
 /** Only the first file of the log of a shows the version of APP, which the policy has revoked. */
 async function fleetWithOldRecord(releases: number) {

@@ -1,9 +1,9 @@
 // A seeded sequence of requests under a Safe and a timelock (docs/design/testing.md). FLEET_SEED plays another one.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { it } from 'vitest';
-import { keccak } from '../../../src/kms/policy/chain/abi.js';
-import { DELAY_SECONDS, startFleetOnChain } from '../../support/fleet/fleet-on-chain.js';
-import { Player } from '../../support/fleet/requests/player.js';
+import { keccak } from '../../../src/kms/policy/chain/abi.ts';
+import { DELAY_SECONDS, startFleetOnChain } from '../../support/fleet/fleet-on-chain.ts';
+import { Player } from '../../support/fleet/requests/player.ts';
 
 const SEED = Number(process.env['FLEET_SEED'] ?? 1);
 const fleet = await startFleetOnChain();

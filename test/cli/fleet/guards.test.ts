@@ -3,10 +3,10 @@ import { existsSync, globSync, readdirSync, readFileSync, renameSync, rmSync, wr
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
-import { applyFleet, backupFleet, rotateFleet } from '../../../src/cli/fleet/commands.js';
-import { APP, Operator } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { lockIfPossible } from '../../../src/kms/store/open-key-store.js';
+import { applyFleet, backupFleet, rotateFleet } from '../../../src/cli/fleet/commands.ts';
+import { APP, Operator } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { lockIfPossible } from '../../../src/kms/store/open-key-store.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
 const practice = await startPractice();

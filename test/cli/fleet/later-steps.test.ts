@@ -2,13 +2,13 @@
 import { cpSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
-import { machineOf } from '../../../src/cli/dev/clients.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { APP, Operator, proofKeyOfApp } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { RELEASING } from '../../support/kms/releasing-methods.js';
-import { version } from '../../support/policy-database.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { machineOf } from '../../../src/cli/dev/clients.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { APP, Operator, proofKeyOfApp } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { RELEASING } from '../../support/kms/releasing-methods.ts';
+import { version } from '../../support/policy-database.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
 const practice = await startPractice('new file');

@@ -2,18 +2,18 @@
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.js';
-import type { Leak } from '../../../src/cli/shared/fleet-folder/records.js';
-import { apply } from '../../../src/cli/fleet/apply.js';
-import { judge } from '../../../src/cli/fleet/judge/judge.js';
-import { observe, withDetails } from '../../../src/cli/fleet/state/picture.js';
-import { rotateAfterLeak } from '../../../src/cli/fleet/leak/rotate-leaked.js';
-import { status } from '../../../src/cli/fleet/status.js';
-import { logDirectory } from '../../../src/kms/audit/epoch-logs.js';
-import { verifyLog } from '../../../src/kms/audit/verify-log.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { FIRST_FILE } from '../../support/kms/audit-files.js';
-import { openLog, releaseOf, root } from '../../support/kms/audit-log.js';
+import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.ts';
+import type { Leak } from '../../../src/cli/shared/fleet-folder/records.ts';
+import { apply } from '../../../src/cli/fleet/apply.ts';
+import { judge } from '../../../src/cli/fleet/judge/judge.ts';
+import { observe, withDetails } from '../../../src/cli/fleet/state/picture.ts';
+import { rotateAfterLeak } from '../../../src/cli/fleet/leak/rotate-leaked.ts';
+import { status } from '../../../src/cli/fleet/status.ts';
+import { logDirectory } from '../../../src/kms/audit/epoch-logs.ts';
+import { verifyLog } from '../../../src/kms/audit/verify-log.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { FIRST_FILE } from '../../support/kms/audit-files.ts';
+import { openLog, releaseOf, root } from '../../support/kms/audit-log.ts';
 import {
   APP,
   asksPerson,
@@ -25,7 +25,7 @@ import {
   SERVED,
   soundFleet,
   STRANGER,
-} from '../../support/fleet/imitated-replica.js';
+} from '../../support/fleet/imitated-replica.ts';
 
 describe('rotate --leaked', () => {
   it('records no leak under a policy of an earlier root, or without a known machine', async () => {

@@ -3,11 +3,11 @@ import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, expect, it, vi } from 'vitest';
-import { JWKS_PATH } from '../../../src/kms/identity/openid-documents.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
-import { APP, Operator } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
+import { JWKS_PATH } from '../../../src/kms/identity/openid-documents.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.ts';
+import { APP, Operator } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
 
 vi.setConfig({ testTimeout: 600_000 });
 const practice = await startPractice();

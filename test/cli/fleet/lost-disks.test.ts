@@ -4,11 +4,11 @@ import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
-import { DSTACK } from '../../support/bin/command.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { Operator } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { keepGrowth, recordReleases } from '../../support/kms/record-releases.js';
+import { DSTACK } from '../../support/bin/command.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { Operator } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { keepGrowth, recordReleases } from '../../support/kms/record-releases.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
 const practice = await startPractice();

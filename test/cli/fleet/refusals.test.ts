@@ -2,39 +2,39 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { tokenForMachine, tokenOf } from '../../../src/cli/fleet/machines/admin-tokens.js';
-import { apply } from '../../../src/cli/fleet/apply.js';
-import { backUp, ensureBackup } from '../../../src/cli/fleet/backup/backup.js';
-import { listsOf } from '../../../src/cli/fleet/policy/chain-lists.js';
-import { rotateFleet } from '../../../src/cli/fleet/commands.js';
-import { wholeFleet } from '../../../src/cli/fleet/state/demand.js';
-import { about } from '../../../src/cli/fleet/finding.js';
-import { type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
-import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.js';
-import type { Machine } from '../../../src/cli/fleet/folder/machines.js';
-import { trustedRoots } from '../../../src/cli/shared/fleet-folder/roots.js';
-import { sourceAmong, spreadRoots } from '../../../src/cli/fleet/machines/handover.js';
-import { judge } from '../../../src/cli/fleet/judge/judge.js';
-import { recordAdopted } from '../../../src/cli/fleet/machines/machines.js';
-import { observe } from '../../../src/cli/fleet/state/picture.js';
-import { rotateApp } from '../../../src/cli/fleet/rotation/rotate-app.js';
-import { rotateLeakedApp } from '../../../src/cli/fleet/leak/rotate-leaked-app.js';
-import { rotateRoot } from '../../../src/cli/fleet/rotation/rotate-root.js';
-import { reportStranded } from '../../../src/cli/fleet/rotation/rotation-advice.js';
-import { assertPublished } from '../../../src/cli/fleet/rotation/token-keys.js';
-import { trustRoot } from '../../../src/cli/fleet/state/trusted-roots.js';
-import { deviceAndImageOf } from '../../../src/cli/fleet/state/device-and-image.js';
-import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
-import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { machineNamed } from '../../support/any-platform.js';
-import { testApp } from '../../support/development-kms.js';
-import { writeFleet } from '../../support/fleet/production-file.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { completedConfig } from '../../support/kms/completed-config.js';
-import { root } from '../../support/kms/audit-log.js';
-import { rootOf, servedOf } from '../../support/kms/held-roots.js';
-import { ROOT_PEM, TEMP_PEM } from '../../support/test-kms.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { tokenForMachine, tokenOf } from '../../../src/cli/fleet/machines/admin-tokens.ts';
+import { apply } from '../../../src/cli/fleet/apply.ts';
+import { backUp, ensureBackup } from '../../../src/cli/fleet/backup/backup.ts';
+import { listsOf } from '../../../src/cli/fleet/policy/chain-lists.ts';
+import { rotateFleet } from '../../../src/cli/fleet/commands.ts';
+import { wholeFleet } from '../../../src/cli/fleet/state/demand.ts';
+import { about } from '../../../src/cli/fleet/finding.ts';
+import { type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.ts';
+import type { Machine } from '../../../src/cli/fleet/folder/machines.ts';
+import { trustedRoots } from '../../../src/cli/shared/fleet-folder/roots.ts';
+import { sourceAmong, spreadRoots } from '../../../src/cli/fleet/machines/handover.ts';
+import { judge } from '../../../src/cli/fleet/judge/judge.ts';
+import { recordAdopted } from '../../../src/cli/fleet/machines/machines.ts';
+import { observe } from '../../../src/cli/fleet/state/picture.ts';
+import { rotateApp } from '../../../src/cli/fleet/rotation/rotate-app.ts';
+import { rotateLeakedApp } from '../../../src/cli/fleet/leak/rotate-leaked-app.ts';
+import { rotateRoot } from '../../../src/cli/fleet/rotation/rotate-root.ts';
+import { reportStranded } from '../../../src/cli/fleet/rotation/rotation-advice.ts';
+import { assertPublished } from '../../../src/cli/fleet/rotation/token-keys.ts';
+import { trustRoot } from '../../../src/cli/fleet/state/trusted-roots.ts';
+import { deviceAndImageOf } from '../../../src/cli/fleet/state/device-and-image.ts';
+import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.ts';
+import { sealBackup } from '../../../src/kms/backup/seal.ts';
+import { machineNamed } from '../../support/any-platform.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { writeFleet } from '../../support/fleet/production-file.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { completedConfig } from '../../support/kms/completed-config.ts';
+import { root } from '../../support/kms/audit-log.ts';
+import { rootOf, servedOf } from '../../support/kms/held-roots.ts';
+import { ROOT_PEM, TEMP_PEM } from '../../support/test-kms.ts';
 import {
   APP,
   asksPerson,
@@ -49,7 +49,7 @@ import {
   soundFleet,
   STATUS,
   STRANGER,
-} from '../../support/fleet/imitated-replica.js';
+} from '../../support/fleet/imitated-replica.ts';
 
 const BACKUP = readFileSync(new URL('../../vectors/backup/version-1.json', import.meta.url), 'utf8');
 

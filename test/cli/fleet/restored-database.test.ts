@@ -2,11 +2,11 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { APP } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { commandsIn, restoredFleet } from '../../support/fleet/restored-fleet.js';
-import { postgres } from '../../support/postgres.js';
-import { withRemedies } from '../../../src/cli/remedies.js';
+import { APP } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { commandsIn, restoredFleet } from '../../support/fleet/restored-fleet.ts';
+import { postgres } from '../../support/postgres.ts';
+import { withRemedies } from '../../../src/cli/remedies.ts';
 
 it('the printed steps end the outage, and no revoked version gets a key', { timeout: 900_000 }, async (context) => {
   const server = await postgres(context);

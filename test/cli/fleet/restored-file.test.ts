@@ -1,8 +1,8 @@
 // As restored-database.test.ts, with a policy file.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { startPractice } from '../../support/fleet/practice.js';
-import { commandsIn, restoredFleet } from '../../support/fleet/restored-fleet.js';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { commandsIn, restoredFleet } from '../../support/fleet/restored-fleet.ts';
 
 it('the printed steps end the outage, and no revoked version gets a key', { timeout: 900_000 }, async () => {
   const practice = await startPractice('new file');

@@ -1,12 +1,12 @@
 // The real commands against real fleets, with what happens to operators (docs/design/testing.md). FLEET_RUNS and
 // FLEET_SEED make a longer or another run. A failure prints its steps, which can become a scenario here.
 import { afterAll, describe, expect, it, vi } from 'vitest';
-import { DAY, MINUTE, sequenceOf } from '../../support/fleet/sequences/draw.js';
-import type { Kind } from '../../support/fleet/sequences/site.js';
-import { Stage } from '../../support/fleet/sequences/stage.js';
-import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.js';
-import { requirePostgres } from '../../support/postgres.js';
-import { sampleOf } from '../../support/sample.js';
+import { DAY, MINUTE, sequenceOf } from '../../support/fleet/sequences/draw.ts';
+import type { Kind } from '../../support/fleet/sequences/site.ts';
+import { Stage } from '../../support/fleet/sequences/stage.ts';
+import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.ts';
+import { requirePostgres } from '../../support/postgres.ts';
+import { sampleOf } from '../../support/sample.ts';
 
 const RUNS = Number(process.env['FLEET_RUNS'] ?? 0);
 const SEED = Number(process.env['FLEET_SEED'] ?? 1);

@@ -1,13 +1,13 @@
 // A seeded sequence of requests with the policy in PostgreSQL (docs/design/testing.md). FLEET_SEED plays another one.
 import { it, onTestFinished } from 'vitest';
-import { PostgresServer } from '../../../bench/postgres-server.js';
-import { loadPolicy } from '../../../src/cli/policy/edit.js';
-import { Operator } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { Player } from '../../support/fleet/requests/player.js';
-import { Workloads } from '../../support/fleet/workloads.js';
-import { policyCommand } from '../../support/policy-database.js';
-import { requirePostgres } from '../../support/postgres.js';
+import { PostgresServer } from '../../../bench/postgres-server.ts';
+import { loadPolicy } from '../../../src/cli/policy/edit.ts';
+import { Operator } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { Player } from '../../support/fleet/requests/player.ts';
+import { Workloads } from '../../support/fleet/workloads.ts';
+import { policyCommand } from '../../support/policy-database.ts';
+import { requirePostgres } from '../../support/postgres.ts';
 
 const SEED = Number(process.env['FLEET_SEED'] ?? 2);
 const nothing = async (): Promise<void> => {};

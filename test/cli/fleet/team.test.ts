@@ -2,16 +2,16 @@
 import { cpSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { PostgresServer } from '../../../bench/postgres-server.js';
-import { tokenForMachine } from '../../../src/cli/fleet/machines/admin-tokens.js';
-import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
-import { editPolicy } from '../../../src/cli/policy/edit.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
-import { APP, Operator } from '../../support/fleet/operator.js';
-import { type Practice, startPractice } from '../../support/fleet/practice.js';
-import { policyCommand } from '../../support/policy-database.js';
-import { requirePostgres } from '../../support/postgres.js';
+import { PostgresServer } from '../../../bench/postgres-server.ts';
+import { tokenForMachine } from '../../../src/cli/fleet/machines/admin-tokens.ts';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { editPolicy } from '../../../src/cli/policy/edit.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.ts';
+import { APP, Operator } from '../../support/fleet/operator.ts';
+import { type Practice, startPractice } from '../../support/fleet/practice.ts';
+import { policyCommand } from '../../support/policy-database.ts';
+import { requirePostgres } from '../../support/postgres.ts';
 
 vi.setConfig({ testTimeout: 600_000 });
 const KEY = /^[0-9a-f]{64}$/;

@@ -2,12 +2,12 @@
 import { copyFileSync, cpSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
-import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { APP, Operator } from '../../support/fleet/operator.js';
-import { startPractice } from '../../support/fleet/practice.js';
-import { policyCommand } from '../../support/policy-database.js';
-import { type ClientIdentity, TlsClient } from '../../support/tls-client.js';
+import { attestedPair, machineOf } from '../../../src/cli/dev/clients.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { APP, Operator } from '../../support/fleet/operator.ts';
+import { startPractice } from '../../support/fleet/practice.ts';
+import { policyCommand } from '../../support/policy-database.ts';
+import { type ClientIdentity, TlsClient } from '../../support/tls-client.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
 const practice = await startPractice();

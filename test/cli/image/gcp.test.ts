@@ -1,17 +1,17 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { measureImage, type MeasureOptions } from '../../../src/cli/image/measure.js';
-import { cborBytes, cborUint } from '../../../src/lib/encoding/cbor-write.js';
-import { record } from '../../../src/simulator/os-image.js';
-import { IMAGES_FORMAT } from '../../../src/verifier/images/known-images-file.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { imageWith } from '../../support/images/image-variants.js';
-import { smallDisk } from '../../support/images/small-disk.js';
-import { hashOf, type ImageFiles, published, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
-import { plainAuthenticode, ukiOnDisk } from '../../support/images/small-uki.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { unhex, vectorJson } from '../../support/vectors.js';
+import { measureImage, type MeasureOptions } from '../../../src/cli/image/measure.ts';
+import { cborBytes, cborUint } from '../../../src/lib/encoding/cbor-write.ts';
+import { record } from '../../../src/simulator/os-image.ts';
+import { IMAGES_FORMAT } from '../../../src/verifier/images/known-images-file.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { imageWith } from '../../support/images/image-variants.ts';
+import { smallDisk } from '../../support/images/small-disk.ts';
+import { hashOf, type ImageFiles, published, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.ts';
+import { plainAuthenticode, ukiOnDisk } from '../../support/images/small-uki.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { unhex, vectorJson } from '../../support/vectors.ts';
 
 const LAUNCH = vectorJson<object>('images/gcp/fat12.json');
 const LAUNCHES = [LAUNCH, { ...LAUNCH, rtmr1: expect.stringMatching(/^[0-9a-f]{96}$/) }];

@@ -2,12 +2,12 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { describe, expect, it } from 'vitest';
-import type { ApplicationValues } from '../../../src/cli/image/application-values.js';
-import { measureImage, type MeasureOptions } from '../../../src/cli/image/measure.js';
-import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.js';
-import { imageWith, UNPATCHED_RTMR1 } from '../../support/images/image-variants.js';
-import { hashOf, temporaryFolder } from '../../support/images/small-image.js';
-import { hex, unhex } from '../../support/vectors.js';
+import type { ApplicationValues } from '../../../src/cli/image/application-values.ts';
+import { measureImage, type MeasureOptions } from '../../../src/cli/image/measure.ts';
+import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.ts';
+import { imageWith, UNPATCHED_RTMR1 } from '../../support/images/image-variants.ts';
+import { hashOf, temporaryFolder } from '../../support/images/small-image.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 
 // The expected values are computed here from the formulas of the specification, without the code under test.
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { printAgentService } from '../../../src/cli/init/agent-service.js';
-import { DIGEST, IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.js';
+import { printAgentService } from '../../../src/cli/init/agent-service.ts';
+import { DIGEST, IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.ts';
 
 const production = { rootCa: newRoot(), osImage };
 const VOLUME = 'dstack:/run/dstack';

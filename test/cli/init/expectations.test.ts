@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { expectations } from '../../../src/cli/init/expectations.js';
-import type { Target } from '../../../src/cli/init/target.js';
+import { expectations } from '../../../src/cli/init/expectations.ts';
+import type { Target } from '../../../src/cli/init/target.ts';
 
 const [OLD, NEW] = ['01'.repeat(32), '02'.repeat(32)];
 const DEMANDS = { devices: ['03'.repeat(32)], mrAggregated: ['04'.repeat(32)], minimumTcbEvaluationNumber: 20 };

@@ -1,17 +1,17 @@
 // Which id a folder's files get, for each way in which they may have come there.
 import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
-import { sealFile } from '../../../src/cli/env/seal.js';
-import type { InitOptions } from '../../../src/cli/init/command.js';
-import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.js';
-import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
-import { readAppCompose } from '../../../src/cli/shared/project/project.js';
-import { resemblance } from '../../../src/cli/shared/compose/resemblance.js';
-import { allow } from '../../../src/cli/policy/command.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { io } from '../../support/cli/collateral-fixture.js';
-import { DIGEST, newRoot, project } from '../../support/cli/project.js';
+import { sealFile } from '../../../src/cli/env/seal.ts';
+import type { InitOptions } from '../../../src/cli/init/command.ts';
+import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.ts';
+import { appIdOf } from '../../../src/cli/shared/project/id-of-file.ts';
+import { readAppCompose } from '../../../src/cli/shared/project/project.ts';
+import { resemblance } from '../../../src/cli/shared/compose/resemblance.ts';
+import { allow } from '../../../src/cli/policy/command.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { io } from '../../support/cli/collateral-fixture.ts';
+import { DIGEST, newRoot, project } from '../../support/cli/project.ts';
 
 const DEV_IMAGE = hex(sha256('development image'));
 const production = { rootCa: newRoot(), osImage: ['cd'.repeat(32)] };

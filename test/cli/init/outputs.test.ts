@@ -1,12 +1,12 @@
 // A project with several output folders: each has its own id, and a choice for one is asked for all.
 import { mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { init as initFile } from '../../../src/cli/init/command.js';
-import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
-import { readAppCompose } from '../../../src/cli/shared/project/project.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { io } from '../../support/cli/collateral-fixture.js';
-import { DIGEST, newRoot, project } from '../../support/cli/project.js';
+import { init as initFile } from '../../../src/cli/init/command.ts';
+import { appIdOf } from '../../../src/cli/shared/project/id-of-file.ts';
+import { readAppCompose } from '../../../src/cli/shared/project/project.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { io } from '../../support/cli/collateral-fixture.ts';
+import { DIGEST, newRoot, project } from '../../support/cli/project.ts';
 
 const forced = { rootCa: newRoot(), osImage: ['cd'.repeat(32)], force: true };
 const composeOf = (name: string, tag = 1): string =>

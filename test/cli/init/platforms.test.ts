@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { unwrittenPlatformRules } from '../../../src/cli/chain/platforms.js';
-import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
+import { unwrittenPlatformRules } from '../../../src/cli/chain/platforms.ts';
+import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.ts';
 
 const PRODUCTION = { rootCa: newRoot(), osImage: ['cd'.repeat(32)], force: true };
 const saying = (...texts: string[]) => texts.map((text) => expect.stringContaining(text));

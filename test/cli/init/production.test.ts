@@ -1,8 +1,8 @@
 // The findings that stop `dstack init` for production, and those that stay warnings.
 import { readdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { DIGEST, IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { DIGEST, IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const production = { rootCa: newRoot(), osImage };
 const HOST_FILE = '/dstack/user_config';

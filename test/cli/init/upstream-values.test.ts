@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
+import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.ts';
 
 const COMPOSE = `services: {web: {image: '${IMAGE}', volumes: ['${SOCKET}'], environment: [PORT]}}`;
 const FORCE = { osImage: ['cd'.repeat(32)], appId: 'ab'.repeat(20), force: true };

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { eitherCall } from '../../support/kms/either-call.js';
+import { eitherCall } from '../../support/kms/either-call.ts';
 
 /** The answer states no length, so only the end of the connection ends it. */
 async function answeredWith(body: string, how: 'end' | 'write', timeoutMs?: number) {

@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { startKms } from '../../support/bin/kms.js';
-import { createWorkspace } from '../../support/development-kms.js';
-import { start, startSource, stopAll } from '../../support/kms/replicas.js';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { startKms } from '../../support/bin/kms.ts';
+import { createWorkspace } from '../../support/development-kms.ts';
+import { start, startSource, stopAll } from '../../support/kms/replicas.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 afterEach(stopAll);

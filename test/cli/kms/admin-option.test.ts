@@ -1,13 +1,13 @@
 // Every command that takes --admin, against real listeners.
 import { execFile } from 'node:child_process';
 import { expect, it, vi } from 'vitest';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { DSTACK } from '../../support/bin/command.js';
-import { startService } from '../../support/bin/service.js';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { startAgent } from '../../support/running-agent.js';
-import { eitherCall } from '../../support/kms/either-call.js';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { DSTACK } from '../../support/bin/command.ts';
+import { startService } from '../../support/bin/service.ts';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { startAgent } from '../../support/running-agent.ts';
+import { eitherCall } from '../../support/kms/either-call.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { tryCollateral } from '../../../src/cli/kms/check/collateral.js';
-import { vendors } from '../../support/cli/doctor.js';
-import { configOf, createWorkspace, NOW } from '../../support/development-kms.js';
+import { tryCollateral } from '../../../src/cli/kms/check/collateral.ts';
+import { vendors } from '../../support/cli/doctor.ts';
+import { configOf, createWorkspace, NOW } from '../../support/development-kms.ts';
 
 it.each([
   [-3, 'failed', 'so the clock is wrong'],

@@ -4,17 +4,17 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { afterEach, expect, it, onTestFinished, type TestContext } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { checkKms } from '../../../src/cli/kms/check/command.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import type { MachineName } from '../../../src/simulator/machines.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { machineNamed } from '../../support/any-platform.js';
-import { DSTACK } from '../../support/bin/command.js';
-import { doctor, listening, site } from '../../support/cli/doctor.js';
+import { createKmsApp } from '../../../src/app/kms/kms.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { checkKms } from '../../../src/cli/kms/check/command.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import type { MachineName } from '../../../src/simulator/machines.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { machineNamed } from '../../support/any-platform.ts';
+import { DSTACK } from '../../support/bin/command.ts';
+import { doctor, listening, site } from '../../support/cli/doctor.ts';
 import {
   attestedClient,
   configOf,
@@ -23,12 +23,12 @@ import {
   NOW,
   SEED,
   testApp,
-} from '../../support/development-kms.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll, unattended } from '../../support/kms/replicas.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { requireProgram } from '../../support/require-program.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
+} from '../../support/development-kms.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll, unattended } from '../../support/kms/replicas.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { requireProgram } from '../../support/require-program.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
 
 afterEach(stopAll);
 

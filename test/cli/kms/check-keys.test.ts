@@ -1,6 +1,6 @@
 import { chmodSync, existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { Replica, STANDALONE } from '../../support/kms/replica.js';
+import { Replica, STANDALONE } from '../../support/kms/replica.ts';
 
 it.each([
   ['one directory', 'keys/root-ca.key'],

@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { chmodSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, type TestContext } from 'vitest';
-import { DSTACK } from '../../support/bin/command.js';
-import { configOf, createWorkspace } from '../../support/development-kms.js';
-import { requireProgram } from '../../support/require-program.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+import { DSTACK } from '../../support/bin/command.ts';
+import { configOf, createWorkspace } from '../../support/development-kms.ts';
+import { requireProgram } from '../../support/require-program.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 /** Root ignores the modes of files unless it gives up that right. */
 const AS_USER = process.geteuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override,-dac_read_search'] : ['env'];

@@ -1,16 +1,16 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { tryCollateral } from '../../../src/cli/kms/check/collateral.js';
-import { attestOwnMachine, tryEvidence } from '../../../src/cli/kms/check/evidence.js';
-import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
-import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
-import type { Trial } from '../../../src/cli/kms/check/trial.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { CLOSED, listening, site, vendors } from '../../support/cli/doctor.js';
-import { configOf, createWorkspace, NOW, SEED } from '../../support/development-kms.js';
-import { PolicyService } from '../../support/policy-service.js';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { tryCollateral } from '../../../src/cli/kms/check/collateral.ts';
+import { attestOwnMachine, tryEvidence } from '../../../src/cli/kms/check/evidence.ts';
+import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.ts';
+import { tryPolicy } from '../../../src/cli/kms/check/policy.ts';
+import type { Trial } from '../../../src/cli/kms/check/trial.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { CLOSED, listening, site, vendors } from '../../support/cli/doctor.ts';
+import { configOf, createWorkspace, NOW, SEED } from '../../support/development-kms.ts';
+import { PolicyService } from '../../support/policy-service.ts';
 
 const DAY = 86_400;
 const workspace = createWorkspace();

@@ -1,9 +1,9 @@
 import { afterEach, expect, it } from 'vitest';
-import { withRemedies } from '../../../src/cli/remedies.js';
-import { testApp } from '../../support/development-kms.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll } from '../../support/kms/replicas.js';
-import { runShown } from '../../support/shown-command.js';
+import { withRemedies } from '../../../src/cli/remedies.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll } from '../../support/kms/replicas.ts';
+import { runShown } from '../../support/shown-command.ts';
 
 afterEach(stopAll);
 

@@ -1,14 +1,14 @@
 import { afterEach, expect, it } from 'vitest';
-import type { CommandResult } from '../../../src/cli/command-result.js';
-import { checkAppEpoch, createEpoch, discardEpoch, listEpochs } from '../../../src/cli/kms/epochs.js';
-import { stay } from '../../../src/cli/policy/epochs.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { testApp } from '../../support/development-kms.js';
-import { Replica } from '../../support/kms/replica.js';
-import { stopAll } from '../../support/kms/replicas.js';
-import { pinnedClient } from '../../support/kms/rotation.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { typedCall } from '../../support/kms/either-call.js';
+import type { CommandResult } from '../../../src/cli/command-result.ts';
+import { checkAppEpoch, createEpoch, discardEpoch, listEpochs } from '../../../src/cli/kms/epochs.ts';
+import { stay } from '../../../src/cli/policy/epochs.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { testApp } from '../../support/development-kms.ts';
+import { Replica } from '../../support/kms/replica.ts';
+import { stopAll } from '../../support/kms/replicas.ts';
+import { pinnedClient } from '../../support/kms/rotation.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { typedCall } from '../../support/kms/either-call.ts';
 
 afterEach(stopAll);
 

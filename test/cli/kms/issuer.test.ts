@@ -2,20 +2,20 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import { TOKEN_KEY_PREFIX } from '../../../src/lib/crypto/jwt-svid.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { K256Key, signMessage } from '../../../src/lib/crypto/sign-message.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueAppLeaf } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { startSource, stopAll } from '../../support/kms/replicas.js';
-import { fileGovernance, newestRoot } from '../../support/kms/rotation.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import * as mock from '../../support/test-kms.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { TOKEN_KEY_PREFIX } from '../../../src/lib/crypto/jwt-svid.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { K256Key, signMessage } from '../../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueAppLeaf } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { startSource, stopAll } from '../../support/kms/replicas.ts';
+import { fileGovernance, newestRoot } from '../../support/kms/rotation.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import * as mock from '../../support/test-kms.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 

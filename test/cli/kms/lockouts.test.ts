@@ -8,9 +8,9 @@ import {
   proofNotices,
   standingIn,
   UNKNOWN_POLICY,
-} from '../../../src/cli/kms/check/lockouts.js';
-import { servedApps } from '../../../src/cli/kms/check/past-releases.js';
-import { POLICY_FORMAT } from '../../../src/kms/policy/file/policy-format.js';
+} from '../../../src/cli/kms/check/lockouts.ts';
+import { servedApps } from '../../../src/cli/kms/check/past-releases.ts';
+import { POLICY_FORMAT } from '../../../src/kms/policy/file/policy-format.ts';
 
 const APP = 'a1'.repeat(20);
 const VERSION = { composeHashes: ['c1'.repeat(32)], allowAnyDevice: true };

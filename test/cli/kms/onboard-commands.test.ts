@@ -1,12 +1,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { shellWord } from '../../../src/cli/shell-word.js';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { clock, createWorkspace, type Workspace } from '../../support/development-kms.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { shellWord } from '../../../src/cli/shell-word.ts';
+import { createKmsApp } from '../../../src/app/kms/kms.ts';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { dstack } from '../../support/bin/run-dstack.ts';
+import { clock, createWorkspace, type Workspace } from '../../support/development-kms.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 

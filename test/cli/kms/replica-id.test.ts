@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { callUrl } from '../../../src/cli/call-url.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { type AdminPlace, createAdminCall, OtherReplica } from '../../../src/cli/shared/admin/admin-client.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
-import { Replica, stopAll } from '../../support/kms/replica.js';
-import { tcpBalancer } from '../../support/tcp-balancer.js';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { callUrl } from '../../../src/cli/call-url.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { type AdminPlace, createAdminCall, OtherReplica } from '../../../src/cli/shared/admin/admin-client.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { callAdmin } from '../../support/kms/admin-client.ts';
+import { Replica, stopAll } from '../../support/kms/replica.ts';
+import { tcpBalancer } from '../../support/tcp-balancer.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 afterEach(stopAll);

@@ -1,16 +1,16 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { attestedRecipient } from '../../../src/cli/kms/backup/attested-recipient.js';
-import { restoreReportData } from '../../../src/kms/backup/share-transport.js';
-import { hex, readHex } from '../../../src/lib/encoding/hex.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { clock, createWorkspace } from '../../support/development-kms.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { gcp } from '../../support/kms/callers.js';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { attestedRecipient } from '../../../src/cli/kms/backup/attested-recipient.ts';
+import { restoreReportData } from '../../../src/kms/backup/share-transport.ts';
+import { hex, readHex } from '../../../src/lib/encoding/hex.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { clock, createWorkspace } from '../../support/development-kms.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { gcp } from '../../support/kms/callers.ts';
 
 it('a holder trusts a KMS only in the project that they name, and in none if they name none', async () => {
   const { directory } = createWorkspace();

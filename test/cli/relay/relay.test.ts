@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
-import type { Destination } from '../../../src/http/client/transport.js';
-import { startTestRelay } from '../../support/connect-relay.js';
+import type { Destination } from '../../../src/http/client/transport.ts';
+import { startTestRelay } from '../../support/connect-relay.ts';
 
 const to = (port: number): Destination => ({ host: 'localhost', port, scheme: 'https' });
 const patient = new AbortController().signal;

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { fetchVariables } from '../../../src/cli/run/environment.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { startAgent } from '../../support/running-agent.js';
+import { fetchVariables } from '../../../src/cli/run/environment.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { startAgent } from '../../support/running-agent.ts';
 
 it('refuses a key without a variable, and a service without a Compose file', async () => {
   const { directory } = await startAgent({ compose: { runner: 'bash', docker_compose_file: '' } });

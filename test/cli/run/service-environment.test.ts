@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.js';
-import { environmentOf, environmentOfAny } from '../../../src/cli/run/service-environment.js';
+import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.ts';
+import { environmentOf, environmentOfAny } from '../../../src/cli/run/service-environment.ts';
 
 const WEB =
   '  web: {image: a, environment: [HOST=0.0.0.0, "URL=db://${PASSWORD}@db", "LOG=${LOG:-info}", MODE=strict, UNSET]}\n';

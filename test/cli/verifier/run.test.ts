@@ -2,12 +2,12 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { CHALLENGE, COMPOSE_HASH, writeMachineWithGpus } from '../../support/attestation/gpu-machine.js';
-import { startService } from '../../support/bin/service.js';
-import { createWorkspace, IMAGE } from '../../support/development-kms.js';
-import { attestationOf, machineOn } from '../../support/verifier/machines.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { CHALLENGE, COMPOSE_HASH, writeMachineWithGpus } from '../../support/attestation/gpu-machine.ts';
+import { startService } from '../../support/bin/service.ts';
+import { createWorkspace, IMAGE } from '../../support/development-kms.ts';
+import { attestationOf, machineOn } from '../../support/verifier/machines.ts';
 
 it('`dstack verifier --dev` trusts the development system on loopback, and stops at SIGTERM', async () => {
   const { directory } = createWorkspace();

@@ -2,9 +2,9 @@ import { X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { startMachine, verify } from '../../support/cli/machines.js';
-import { call, clock } from '../../support/running-agent.js';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { startMachine, verify } from '../../support/cli/machines.ts';
+import { call, clock } from '../../support/running-agent.ts';
 
 it('the certificate around evidence must be unchanged and valid', async () => {
   const machine = await startMachine('tdx');

@@ -5,10 +5,10 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { judgeEvidence } from '../../../src/attestation/index.js';
-import { PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
-import { call } from '../../support/running-agent.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import { judgeEvidence } from '../../../src/attestation/index.ts';
+import { PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.ts';
+import { call } from '../../support/running-agent.ts';
 
 const challenge = randomBytes(32).toString('hex');
 const FRESH = /passed +challenge +the evidence was made for this question/;

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import type { SnpProduct } from '../../../src/attestation/sev-snp/product.js';
-import { hardwareId } from '../../../src/attestation/sev-snp/product.js';
-import { certify, CHIP_ID, NOW, p384, pem } from '../../support/attestation/mini-amd.js';
-import { type Machine, machine } from '../../support/attestation/snp-machine.js';
-import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
+import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import type { SnpProduct } from '../../../src/attestation/sev-snp/product.ts';
+import { hardwareId } from '../../../src/attestation/sev-snp/product.ts';
+import { certify, CHIP_ID, NOW, p384, pem } from '../../support/attestation/mini-amd.ts';
+import { type Machine, machine } from '../../support/attestation/snp-machine.ts';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.ts';
 
 const LEVELS: Readonly<Record<SnpProduct, string>> = { Milan: 'blSPL=4', Genoa: 'blSPL=4', Turin: 'fmcSPL=1&blSPL=4' };
 

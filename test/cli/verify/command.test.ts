@@ -2,18 +2,18 @@ import { createHash } from 'node:crypto';
 import { generateKeyPairSync } from 'node:crypto';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { type EvidenceCase, evidenceIndex, type IndexedAppInfo } from '../../support/attestation/evidence-index.js';
-import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
-import { NOW, root } from '../../support/attestation/mini-platform.js';
-import { SGX_SAMPLE, TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { ACCEPTED, refused, verifyOn } from '../../support/cli/verify-files.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { certificate, testKey } from '../../support/mini-ca.js';
-import { hex, vector } from '../../support/vectors.js';
-import { listening } from '../../support/cli/doctor.js';
-import { scratch } from '../../support/native/addon.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { type EvidenceCase, evidenceIndex, type IndexedAppInfo } from '../../support/attestation/evidence-index.ts';
+import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.ts';
+import { NOW, root } from '../../support/attestation/mini-platform.ts';
+import { SGX_SAMPLE, TDX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { ACCEPTED, refused, verifyOn } from '../../support/cli/verify-files.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { certificate, testKey } from '../../support/mini-ca.ts';
+import { hex, vector } from '../../support/vectors.ts';
+import { listening } from '../../support/cli/doctor.ts';
+import { scratch } from '../../support/native/addon.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const GENERATED: Readonly<Record<string, Uint8Array>> = {
   'tdx.quote': TDX_SAMPLE.quote,

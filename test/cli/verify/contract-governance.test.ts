@@ -1,10 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { OWNER } from '../../../src/cli/dev/chain/development-chain.js';
-import { ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
-import { Governance } from '../../support/chain/governance.js';
-import { filled } from '../../support/chain/machines.js';
-import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
-import { startRegistered } from '../../support/cli/registered-machine.js';
+import { OWNER } from '../../../src/cli/dev/chain/development-chain.ts';
+import { ZERO_HASH } from '../../../src/kms/policy/chain/abi.ts';
+import { Governance } from '../../support/chain/governance.ts';
+import { filled } from '../../support/chain/machines.ts';
+import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.ts';
+import { startRegistered } from '../../support/cli/registered-machine.ts';
 
 const DELAY = 3600;
 const having = (text: string): string => expect.stringContaining(text) as string;

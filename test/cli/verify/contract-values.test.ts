@@ -1,13 +1,13 @@
 // The values that are put to a contract, without a chain.
 import { expect, it, vi } from 'vitest';
-import { knownImages } from '../../../src/attestation/index.js';
-import { withContract } from '../../../src/cli/verify/contract/checks.js';
-import { rootObjection } from '../../../src/cli/verify/contract/root.js';
-import type { View } from '../../../src/kms/policy/chain/block.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.js';
-import { APP, CHALLENGE } from '../../support/verifier/machines.js';
-import { verdictOn } from '../../support/verifier/verdicts.js';
+import { knownImages } from '../../../src/attestation/index.ts';
+import { withContract } from '../../../src/cli/verify/contract/checks.ts';
+import { rootObjection } from '../../../src/cli/verify/contract/root.ts';
+import type { View } from '../../../src/kms/policy/chain/block.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.ts';
+import { APP, CHALLENGE } from '../../support/verifier/machines.ts';
+import { verdictOn } from '../../support/verifier/verdicts.ts';
 
 // A contract pads a short value with zeros, and would take it for a listed one that ends in zeros.
 it.each([

@@ -2,13 +2,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { IMPLEMENTATION_SLOT } from '../../../src/cli/dev/chain/development-chain.js';
-import type { Hex } from '../../../src/kms/policy/chain/abi.js';
-import { activateRoot, addRoot, filled } from '../../support/chain/machines.js';
-import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
-import { collateralWith, type VerifiableMachine } from '../../support/cli/machines.js';
-import { type Options, rootOf, startRegistered } from '../../support/cli/registered-machine.js';
-import { onSocket } from '../../support/running-agent.js';
+import { IMPLEMENTATION_SLOT } from '../../../src/cli/dev/chain/development-chain.ts';
+import type { Hex } from '../../../src/kms/policy/chain/abi.ts';
+import { activateRoot, addRoot, filled } from '../../support/chain/machines.ts';
+import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.ts';
+import { collateralWith, type VerifiableMachine } from '../../support/cli/machines.ts';
+import { type Options, rootOf, startRegistered } from '../../support/cli/registered-machine.ts';
+import { onSocket } from '../../support/running-agent.ts';
 
 const ACCEPTED =
   /^0 SIMULATED, application, operating system and KMS as expected.*; the contract was read just now, at block \d+ of chain 31337$/;

@@ -2,12 +2,12 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { verifyCommand } from '../../../src/cli/verify/definition.js';
-import { collateralWith, formsOf, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
-import { relayTo, tlsKeyOf } from '../../support/cli/relay.js';
-import { call } from '../../support/running-agent.js';
-import { PLATFORMS } from '../../../src/attestation/tee-variant.js';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { verifyCommand } from '../../../src/cli/verify/definition.ts';
+import { collateralWith, formsOf, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.ts';
+import { relayTo, tlsKeyOf } from '../../support/cli/relay.ts';
+import { call } from '../../support/running-agent.ts';
+import { PLATFORMS } from '../../../src/attestation/tee-variant.ts';
 
 type Options = Partial<VerifyCommandOptions>;
 

@@ -1,13 +1,13 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { verify } from '../../support/cli/machines.js';
-import { createWorkspace } from '../../support/development-kms.js';
-import { imageWith } from '../../support/images/image-variants.js';
-import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
-import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
-import { attestationOf, legacyMachine } from '../../support/verifier/machines.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+import { verify } from '../../support/cli/machines.ts';
+import { createWorkspace } from '../../support/development-kms.ts';
+import { imageWith } from '../../support/images/image-variants.ts';
+import { tdxLiteGuest } from '../../support/images/small-image-guests.ts';
+import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.ts';
+import { attestationOf, legacyMachine } from '../../support/verifier/machines.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const IMAGE = imageWith({ is_dev: true });
 

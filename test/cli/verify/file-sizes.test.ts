@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { knownImages } from '../../../src/attestation/library/reference-values.js';
-import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
-import { DSTACK } from '../../support/bin/command.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
+import { knownImages } from '../../../src/attestation/library/reference-values.ts';
+import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.ts';
+import { DSTACK } from '../../support/bin/command.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
 
 const KIB = 1024;
 

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { formsOf, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { formsOf, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.ts';
 
 /** A Nitro Enclave measures one image with the application in it. */
 const expectedOf = ({ composeFile, osImage }: VerifiableMachine, platform: string): Partial<VerifyCommandOptions> =>

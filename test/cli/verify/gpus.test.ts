@@ -5,14 +5,14 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { writeDevelopmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { IMAGE, launchMeasurements, NOW, SEED } from '../../support/development-kms.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { writeDevelopmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { IMAGE, launchMeasurements, NOW, SEED } from '../../support/development-kms.ts';
 import {
   answerWithGpus,
   APP_ID,
@@ -21,9 +21,9 @@ import {
   gpuEvent,
   machineWith,
   testGpus,
-} from '../../support/attestation/gpu-machine.js';
-import { verify } from '../../support/cli/machines.js';
-import { hex } from '../../support/vectors.js';
+} from '../../support/attestation/gpu-machine.ts';
+import { verify } from '../../support/cli/machines.ts';
+import { hex } from '../../support/vectors.ts';
 
 const GPUS = testGpus(2);
 const RECORD = bootRecordOf(GPUS);

@@ -3,14 +3,14 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { verifyCommand } from '../../../src/cli/verify/definition.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { collateralWith, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
-import { optionsOfSteps } from '../../support/cli/next-steps.js';
-import { rootOf, startWithKeysOf } from '../../support/cli/registered-machine.js';
-import { call } from '../../support/running-agent.js';
-import { identityOf, serveTls, statementOf } from '../../support/verifier/sites.js';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { verifyCommand } from '../../../src/cli/verify/definition.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { collateralWith, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.ts';
+import { optionsOfSteps } from '../../support/cli/next-steps.ts';
+import { rootOf, startWithKeysOf } from '../../support/cli/registered-machine.ts';
+import { call } from '../../support/running-agent.ts';
+import { identityOf, serveTls, statementOf } from '../../support/verifier/sites.ts';
 
 const CHALLENGE = 'c4'.repeat(32);
 

@@ -1,16 +1,16 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { bootedMachine } from '../../support/attestation/booted-machine.js';
-import { createWorkspace, NOW, testApp } from '../../support/development-kms.js';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { bootedMachine } from '../../support/attestation/booted-machine.ts';
+import { createWorkspace, NOW, testApp } from '../../support/development-kms.ts';
 import {
   archiveOf,
   changedAt,
@@ -19,9 +19,9 @@ import {
   serveArchive,
   SMALL_IMAGE,
   temporaryFolder,
-} from '../../support/images/small-image.js';
-import { vector } from '../../support/vectors.js';
-import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
+} from '../../support/images/small-image.ts';
+import { vector } from '../../support/vectors.ts';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.ts';
 
 const HASH = hashOf(SMALL_IMAGE);
 const { directory } = createWorkspace();

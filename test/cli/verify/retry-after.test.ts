@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { verifyUrl } from '../../../src/verifier/library.js';
+import { verifyUrl } from '../../../src/verifier/library.ts';
 
 const askUrl = (url: string) => verifyUrl(url, { composeHash: '00'.repeat(32) });
 

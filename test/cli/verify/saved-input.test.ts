@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
 import {
   answerWithGpus,
   APP_ID,
@@ -16,9 +16,9 @@ import {
   gpuEvent,
   machineWith,
   testGpus,
-} from '../../support/attestation/gpu-machine.js';
-import { clock, IMAGE, SEED } from '../../support/development-kms.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+} from '../../support/attestation/gpu-machine.ts';
+import { clock, IMAGE, SEED } from '../../support/development-kms.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 const gpus = testGpus(2);
 const record = bootRecordOf(gpus);

@@ -3,17 +3,17 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { ChallengeTree } from '../../../src/lib/crypto/site-statement.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { judgeEvidence, verifyUrl } from '../../../src/verifier/library.js';
-import { SEED } from '../../support/agent-directory.js';
-import { libraryOptions, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
-import { call, clock } from '../../support/running-agent.js';
-import { startTestVerifier } from '../../support/verifier/running-verifier.js';
-import { identityOf, serveTls, siteChallenge, statementOf } from '../../support/verifier/sites.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.ts';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { ChallengeTree } from '../../../src/lib/crypto/site-statement.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { judgeEvidence, verifyUrl } from '../../../src/verifier/library.ts';
+import { SEED } from '../../support/agent-directory.ts';
+import { libraryOptions, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.ts';
+import { call, clock } from '../../support/running-agent.ts';
+import { startTestVerifier } from '../../support/verifier/running-verifier.ts';
+import { identityOf, serveTls, siteChallenge, statementOf } from '../../support/verifier/sites.ts';
 
 const [OWN, RENEWED, PROXY] = [identityOf('site'), identityOf('renewed'), identityOf('proxy')];
 

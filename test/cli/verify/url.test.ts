@@ -3,12 +3,12 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
-import { OTHER_PROTOCOL } from '../../support/http/other-protocol.js';
-import { portOf } from '../../support/recorded-kms.js';
-import { startMachine, verify } from '../../support/cli/machines.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { clock, configOf, createWorkspace } from '../../support/development-kms.ts';
+import { OTHER_PROTOCOL } from '../../support/http/other-protocol.ts';
+import { portOf } from '../../support/recorded-kms.ts';
+import { startMachine, verify } from '../../support/cli/machines.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const rowOf = (lines: readonly string[], name: string): string =>
   lines.find((line) => line.includes(`  ${name}  `)) ?? '';

@@ -2,15 +2,15 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type FixtureSimulator, startFixtureSimulator } from '../../../src/cli/simulator/fixture-simulator.js';
+import { type FixtureSimulator, startFixtureSimulator } from '../../../src/cli/simulator/fixture-simulator.ts';
 import {
   exchangeRaw,
   type RecordedExchange,
   recordedExchanges,
   requestBytes,
   type WireAnswer,
-} from '../../support/app/wire-recording.js';
-import { capturePath } from '../../support/conformance.js';
+} from '../../support/app/wire-recording.ts';
+import { capturePath } from '../../support/conformance.ts';
 
 /** Position of the report data in both quotes (TDX quote version 4), in hex digits. */
 const REPORT_DATA = { from: 568 * 2, to: 632 * 2 };

@@ -1,6 +1,6 @@
-import { testBundledVerifier } from '../../support/attestation/bundle-tests.js';
-import { capture, captureText } from '../../support/conformance.js';
-import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+import { testBundledVerifier } from '../../support/attestation/bundle-tests.ts';
+import { capture, captureText } from '../../support/conformance.ts';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.ts';
 
 /** Real hardware: file, collateral, and unix time. */
 const HARDWARE: readonly (readonly [string, string | null, number])[] = [

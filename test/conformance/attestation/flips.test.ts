@@ -1,8 +1,8 @@
 import { describe } from 'vitest';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { testNsmFlips, testQuoteFlips } from '../../support/attestation/flip-tests.js';
-import { capture, captureText } from '../../support/conformance.js';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { testNsmFlips, testQuoteFlips } from '../../support/attestation/flip-tests.ts';
+import { capture, captureText } from '../../support/conformance.ts';
 
 describe.each([
   ['TDX quote, version 4', 'tdx/v4-uptodate', 1_752_919_000, 4936, [0x01, 0x80, 0xff]],

@@ -1,11 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { checkGcpImage } from '../../../src/attestation/appraisal/gcp-image.js';
-import { GCP_FIRMWARE_PCR0, knownImages, type Launch } from '../../../src/attestation/appraisal/known-images.js';
-import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { checkFirmwareLog } from '../../../src/attestation/tpm/pcrs.js';
-import { readHex } from '../../../src/lib/encoding/hex.js';
-import { captureJson, capturePath } from '../../support/conformance.js';
+import { checkGcpImage } from '../../../src/attestation/appraisal/gcp-image.ts';
+import { GCP_FIRMWARE_PCR0, knownImages, type Launch } from '../../../src/attestation/appraisal/known-images.ts';
+import { tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { checkFirmwareLog } from '../../../src/attestation/tpm/pcrs.ts';
+import { readHex } from '../../../src/lib/encoding/hex.ts';
+import { captureJson, capturePath } from '../../support/conformance.ts';
 
 type Values = Record<'mrtd' | 'pcr2' | 'rtmr1' | 'rtmr2', string> & {
   pcr2_events: string[];

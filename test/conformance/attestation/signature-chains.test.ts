@@ -2,8 +2,8 @@
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { expect, it } from 'vitest';
-import { type ExpectedKey, verifySignatureChain } from '../../../src/attestation/index.js';
-import { type RecordedExchange, recordedExchanges } from '../../support/app/wire-recording.js';
+import { type ExpectedKey, verifySignatureChain } from '../../../src/attestation/index.ts';
+import { type RecordedExchange, recordedExchanges } from '../../support/app/wire-recording.ts';
 
 /** Of upstream's simulator (notes/sdk-contract.md section 12.2). */
 const OWNER = {

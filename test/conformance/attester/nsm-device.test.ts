@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../../src/attester/nsm-device.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { cborBytes, cborMap, cborText } from '../../../src/lib/encoding/cbor-write.js';
-import { capture } from '../../support/conformance.js';
+import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../../src/attester/nsm-device.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { cborBytes, cborMap, cborText } from '../../../src/lib/encoding/cbor-write.ts';
+import { capture } from '../../support/conformance.ts';
 
 function answer(document: Uint8Array): Uint8Array {
   return cborMap([[cborText('Attestation'), cborMap([[cborText('document'), cborBytes(document)]])]]);

@@ -1,8 +1,8 @@
 import { cpSync, readdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { developmentShell } from '../../support/cli/development-shell.js';
-import { newRoot, project } from '../../support/cli/project.js';
-import { capturePath, captureText } from '../../support/conformance.js';
+import { developmentShell } from '../../support/cli/development-shell.ts';
+import { newRoot, project } from '../../support/cli/project.ts';
+import { capturePath, captureText } from '../../support/conformance.ts';
 
 const OPTIONS = { rootCa: newRoot(), osImage: ['cd'.repeat(32)] };
 const composeText = (name: string): string => captureText(`application-files/compose/${name}.yaml`);

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
-import { developmentShell } from '../../support/cli/development-shell.js';
-import { IMAGE, osImage, project } from '../../support/cli/project.js';
-import { ACCEPTED, verifyOn } from '../../support/cli/verify-files.js';
-import { capture, captureText } from '../../support/conformance.js';
+import { parseAppCompose } from '../../../src/guest-agent/app-compose.ts';
+import { developmentShell } from '../../support/cli/development-shell.ts';
+import { IMAGE, osImage, project } from '../../support/cli/project.ts';
+import { ACCEPTED, verifyOn } from '../../support/cli/verify-files.ts';
+import { capture, captureText } from '../../support/conformance.ts';
 
 const COMPOSE = `services: {web: {image: '${IMAGE}', environment: [API_KEY, PORT]}}`;
 

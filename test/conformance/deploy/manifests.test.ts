@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { Ajv2020, type AnySchemaObject } from 'ajv/dist/2020.js';
 import { describe, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
-import { captureJson } from '../../support/conformance.js';
+import { captureJson } from '../../support/conformance.ts';
 
 // What deploy/kms/ has for container engines and clusters, held against the schemas these publish.
 

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { h100 } from '../../support/attestation/gpu-vectors.js';
-import { nvidiaRecording } from '../../support/attestation/nvidia-services.js';
-import { capturePath } from '../../support/conformance.js';
-import { installPacked, root } from '../../support/packed-package.js';
+import { h100 } from '../../support/attestation/gpu-vectors.ts';
+import { nvidiaRecording } from '../../support/attestation/nvidia-services.ts';
+import { capturePath } from '../../support/conformance.ts';
+import { installPacked, root } from '../../support/packed-package.ts';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 

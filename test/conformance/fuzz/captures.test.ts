@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { execute } from '../../../fuzz/engine/execute.js';
-import type { Target } from '../../../fuzz/engine/target.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { capture, captureJson } from '../../support/conformance.js';
-import { unhex } from '../../support/vectors.js';
+import { execute } from '../../../fuzz/engine/execute.ts';
+import type { Target } from '../../../fuzz/engine/target.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { capture, captureJson } from '../../support/conformance.ts';
+import { unhex } from '../../support/vectors.ts';
 
 // The properties that the fuzz targets check hold for real documents too.
 

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { createInfo } from '../../../src/guest-agent/info.js';
-import { createQuoter } from '../../../src/guest-agent/quote.js';
-import { fixtureEvidence, hex } from '../../support/agent-fixture.js';
-import { capture } from '../../support/conformance.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { createInfo } from '../../../src/guest-agent/info.ts';
+import { createQuoter } from '../../../src/guest-agent/quote.ts';
+import { fixtureEvidence, hex } from '../../support/agent-fixture.ts';
+import { capture } from '../../support/conformance.ts';
 
 /** Wraps `source` and counts its attestations. */
 function counted(source: EvidenceSource): { evidence: EvidenceSource; count: () => number } {

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { claim } from '../../../src/attestation/event-log/boundary.js';
-import { replayRtmr } from '../../../src/attestation/event-log/replay.js';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import type { TdReport } from '../../../src/attestation/tdx/quote.js';
-import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.js';
-import type { FixtureOptions } from '../../../src/simulator/fixture-platform.js';
-import { capture } from '../../support/conformance.js';
-import { hex } from '../../support/vectors.js';
-import { clock } from '../../support/simulator/development.js';
+import { claim } from '../../../src/attestation/event-log/boundary.ts';
+import { replayRtmr } from '../../../src/attestation/event-log/replay.ts';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import type { TdReport } from '../../../src/attestation/tdx/quote.ts';
+import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.ts';
+import type { FixtureOptions } from '../../../src/simulator/fixture-platform.ts';
+import { capture } from '../../support/conformance.ts';
+import { hex } from '../../support/vectors.ts';
+import { clock } from '../../support/simulator/development.ts';
 
 const recording = capture('guest-agent/attestation.bin');
 const plain: FixtureOptions = { attestation: recording, patchReportData: true, seed: null, clock };

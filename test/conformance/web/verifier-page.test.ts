@@ -1,12 +1,12 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { h100 } from '../../support/attestation/gpu-vectors.js';
-import { nvidiaRecording } from '../../support/attestation/nvidia-services.js';
-import { needChromium, withPage } from '../../support/chromium.js';
-import { enter } from '../../support/looking.js';
-import { scratch } from '../../support/native/addon.js';
-import { buildVerifierPage, choose, judgeAt, verifySaved } from '../../support/verifier-page.js';
+import { h100 } from '../../support/attestation/gpu-vectors.ts';
+import { nvidiaRecording } from '../../support/attestation/nvidia-services.ts';
+import { needChromium, withPage } from '../../support/chromium.ts';
+import { enter } from '../../support/looking.ts';
+import { scratch } from '../../support/native/addon.ts';
+import { buildVerifierPage, choose, judgeAt, verifySaved } from '../../support/verifier-page.ts';
 
 test('the page judges a real GPU under the built-in roots', async (context) => {
   needChromium(context);

@@ -3,12 +3,12 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type ExportResult, ExportResultCode } from '@opentelemetry/core';
 import { expect, it, onTestFinished } from 'vitest';
-import type { OtlpSettings } from '../../../src/daemon/config/otlp-settings.js';
-import { OtlpExporter } from '../../../src/daemon/telemetry/otlp-exporter.js';
-import { otlpTracer } from '../../../src/daemon/telemetry/otlp-tracer.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { otlpSettings } from '../../../src/daemon/config/otlp-settings.js';
-import { refusedWith } from '../../support/refused-with.js';
+import type { OtlpSettings } from '../../../src/daemon/config/otlp-settings.ts';
+import { OtlpExporter } from '../../../src/daemon/telemetry/otlp-exporter.ts';
+import { otlpTracer } from '../../../src/daemon/telemetry/otlp-tracer.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { otlpSettings } from '../../../src/daemon/config/otlp-settings.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 type Reply = (response: ServerResponse) => unknown;
 

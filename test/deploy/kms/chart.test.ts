@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { parse } from 'smol-toml';
 import { expect, test } from 'vitest';
 import { parseAllDocuments, parse as parseYaml } from 'yaml';
-import { valueAt } from '../../../src/lib/config/merge.js';
-import { inRepository, run } from '../../support/cluster/programs.js';
-import { blocksOf } from '../../support/page.js';
+import { valueAt } from '../../../src/lib/config/merge.ts';
+import { inRepository, run } from '../../support/cluster/programs.ts';
+import { blocksOf } from '../../support/page.ts';
 
 const CHART = inRepository('deploy/kms/chart');
 const DIGEST = `sha256:${'ab'.repeat(32)}`;

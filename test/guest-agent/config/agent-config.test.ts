@@ -2,8 +2,8 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.js';
-import { readConfigFiles } from '../../../src/lib/config/config-files.js';
+import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.ts';
+import { readConfigFiles } from '../../../src/lib/config/config-files.ts';
 
 const invalid = expect.objectContaining({ name: 'ConfigError', code: 'CONFIG_INVALID' });
 

@@ -1,14 +1,14 @@
 import { describe, expect, expectTypeOf, it } from 'vitest';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { GUEST_AGENT_ROWS } from '../../../src/guest-agent/handlers/guest-agent.js';
-import { GUEST_V1_ROWS } from '../../../src/guest-agent/handlers/guest-v1.js';
-import { guestMounts, workerMounts } from '../../../src/guest-agent/handlers/mounts.js';
-import { type InGroup, statedByMethod } from '../../../src/guest-agent/handlers/rows.js';
-import { SOCKET_GROUPS } from '../../../src/guest-agent/handlers/socket-groups.js';
-import type { WORKER_ROWS } from '../../../src/guest-agent/handlers/worker.js';
-import type { WORKER_V1_ROWS } from '../../../src/guest-agent/handlers/worker-v1.js';
-import { RELEASED_PROTOS } from '../../support/released-protos.js';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { GUEST_AGENT_ROWS } from '../../../src/guest-agent/handlers/guest-agent.ts';
+import { GUEST_V1_ROWS } from '../../../src/guest-agent/handlers/guest-v1.ts';
+import { guestMounts, workerMounts } from '../../../src/guest-agent/handlers/mounts.ts';
+import { type InGroup, statedByMethod } from '../../../src/guest-agent/handlers/rows.ts';
+import { SOCKET_GROUPS } from '../../../src/guest-agent/handlers/socket-groups.ts';
+import type { WORKER_ROWS } from '../../../src/guest-agent/handlers/worker.ts';
+import type { WORKER_V1_ROWS } from '../../../src/guest-agent/handlers/worker-v1.ts';
+import { RELEASED_PROTOS } from '../../support/released-protos.ts';
 
 type Needed<Row> = { [Key in keyof Row]-?: object extends Pick<Row, Key> ? never : Key }[keyof Row];
 

@@ -1,8 +1,8 @@
 import { Readable } from 'node:stream';
 import { expect, it, onTestFinished } from 'vitest';
-import { workloadApiService } from '../../../src/guest-agent/handlers/workload-api.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { handlerOf, post, raw } from '../../support/http/fixture.js';
+import { workloadApiService } from '../../../src/guest-agent/handlers/workload-api.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { handlerOf, post, raw } from '../../support/http/fixture.ts';
 
 it('no token is valid when the wait for the bundle ends without one', async () => {
   const nothing = () => Readable.from([]);

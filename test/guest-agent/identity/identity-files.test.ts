@@ -2,9 +2,9 @@ import { chownSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import type { Svid } from '../../../src/guest-agent/identity/svid-issuer.js';
-import { IdentityFiles } from '../../../src/guest-agent/identity/identity-files.js';
-import { keys } from '../../support/kms/root-keys.js';
+import type { Svid } from '../../../src/guest-agent/identity/svid-issuer.ts';
+import { IdentityFiles } from '../../../src/guest-agent/identity/identity-files.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 it('gives the key to the owner of the directory alone, and rewrites only what changed or vanished', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'svid-'));

@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
-import { KmsReplicas } from '../../../src/client/kms-replicas.js';
-import { createKmsSvidIssuer } from '../../../src/guest-agent/identity/kms-svid-issuer.js';
-import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
-import { machineOf, testApp } from '../../support/development-kms.js';
-import { toHex } from '../../support/bytes.js';
-import { certificate, testKey } from '../../support/mini-ca.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.ts';
+import { KmsReplicas } from '../../../src/client/kms-replicas.ts';
+import { createKmsSvidIssuer } from '../../../src/guest-agent/identity/kms-svid-issuer.ts';
+import { KmsClientError } from '../../../src/lib/errors/kms-client-error.ts';
+import { machineOf, testApp } from '../../support/development-kms.ts';
+import { toHex } from '../../support/bytes.ts';
+import { certificate, testKey } from '../../support/mini-ca.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 function replicaAt(timestamp: number) {
   const authorities = [{ root_epoch: 0, certificate: '00' }];

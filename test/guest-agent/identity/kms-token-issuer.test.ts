@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { KmsReplicas } from '../../../src/client/kms-replicas.js';
-import { createKmsTokenIssuer } from '../../../src/guest-agent/identity/kms-token-issuer.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
-import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
-import { machineOf, testApp } from '../../support/development-kms.js';
+import { KmsReplicas } from '../../../src/client/kms-replicas.ts';
+import { createKmsTokenIssuer } from '../../../src/guest-agent/identity/kms-token-issuer.ts';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.ts';
+import { KmsClientError } from '../../../src/lib/errors/kms-client-error.ts';
+import { machineOf, testApp } from '../../support/development-kms.ts';
 
 const fields = (json: object) =>
   new JsonFields(json, 'response', (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));

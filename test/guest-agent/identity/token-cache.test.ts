@@ -1,8 +1,8 @@
 import { setImmediate as settled } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { TokenCache } from '../../../src/guest-agent/identity/token-cache.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { SILENT } from '../../../src/lib/log/log.js';
+import { TokenCache } from '../../../src/guest-agent/identity/token-cache.ts';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
 
 /** A cache on simulated clocks, in seconds. The KMS has quite another time, unless it is set. Its tokens last 300 seconds. */
 function simulate() {

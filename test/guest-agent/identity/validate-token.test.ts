@@ -1,9 +1,9 @@
 import { SignJWT } from 'jose';
 import { expect, it } from 'vitest';
-import { validateToken } from '../../../src/guest-agent/identity/validate-token.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { fill } from '../../support/bytes.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { validateToken } from '../../../src/guest-agent/identity/validate-token.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { fill } from '../../support/bytes.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const key = new P256Key(fill(32, 8));
 

@@ -1,9 +1,9 @@
 import { setImmediate as settled } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import type { PublishedBundle } from '../../../src/guest-agent/identity/svid-issuer.js';
-import { WorkloadIdentity } from '../../../src/guest-agent/identity/workload-identity.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { keys } from '../../support/kms/root-keys.js';
+import type { PublishedBundle } from '../../../src/guest-agent/identity/svid-issuer.ts';
+import { WorkloadIdentity } from '../../../src/guest-agent/identity/workload-identity.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 const START = 1_800_000_000;
 

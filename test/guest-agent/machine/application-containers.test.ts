@@ -4,9 +4,9 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { healthOfContainers } from '../../../src/guest-agent/health.js';
-import { applicationContainers } from '../../../src/guest-agent/machine/application-health.js';
-import { ContainerEngine } from '../../../src/guest-agent/machine/container-engine.js';
+import { healthOfContainers } from '../../../src/guest-agent/health.ts';
+import { applicationContainers } from '../../../src/guest-agent/machine/application-health.ts';
+import { ContainerEngine } from '../../../src/guest-agent/machine/container-engine.ts';
 
 /** `health` is the last result; `declared` stands for a check that has never run. */
 type Row = readonly [project: string, name: string, state: string, health?: string];

@@ -1,17 +1,17 @@
 import { writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { expect, it } from 'vitest';
-import { logsUrl } from '../../../src/guest-agent/handlers/logs-url.js';
-import { applicationContainers } from '../../../src/guest-agent/machine/application-health.js';
-import { ContainerEngine } from '../../../src/guest-agent/machine/container-engine.js';
-import { ANONYMOUS } from '../../../src/http/access.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { cleanups } from '../../support/cleanups.js';
-import { get, handlerOf, raw, RawClient } from '../../support/http/fixture.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { agentDirectory } from '../../support/running-agent.js';
+import { logsUrl } from '../../../src/guest-agent/handlers/logs-url.ts';
+import { applicationContainers } from '../../../src/guest-agent/machine/application-health.ts';
+import { ContainerEngine } from '../../../src/guest-agent/machine/container-engine.ts';
+import { ANONYMOUS } from '../../../src/http/access.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { get, handlerOf, raw, RawClient } from '../../support/http/fixture.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { agentDirectory } from '../../support/running-agent.ts';
 
 /** An engine with the stopped container `web` in its project, and the URL of its logs. */
 async function start(respond: (response: ServerResponse) => unknown, listStatus = 200) {

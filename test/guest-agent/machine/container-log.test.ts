@@ -1,9 +1,9 @@
 import { PassThrough, Readable } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
-import type { LogPiece } from '../../../src/guest-agent/containers.js';
-import { type LogRequest, parseLogRequest } from '../../../src/guest-agent/handlers/log-request.js';
-import { ContainerLogDecoder, renderedLog } from '../../../src/guest-agent/machine/container-log.js';
+import type { LogPiece } from '../../../src/guest-agent/containers.ts';
+import { type LogRequest, parseLogRequest } from '../../../src/guest-agent/handlers/log-request.ts';
+import { ContainerLogDecoder, renderedLog } from '../../../src/guest-agent/machine/container-log.ts';
 
 const asText = ({ message }: Pick<LogPiece, 'message'>): string => Buffer.from(message).toString();
 const plain = { render: asText, flush: () => '' };

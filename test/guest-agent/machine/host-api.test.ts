@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { sendToHost } from '../../../src/guest-agent/machine/host-api.js';
-import { startFakeServer } from '../../support/http-fake.js';
+import { sendToHost } from '../../../src/guest-agent/machine/host-api.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
 
 it('an event that the host refuses fails with the beginning of its reason', async () => {
   const host = await startFakeServer();

@@ -1,12 +1,12 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.js';
-import { createMeasuredLog } from '../../../src/guest-agent/measured-log.js';
-import { endBoot } from '../../../src/guest-agent/provisioning/end-boot.js';
-import { fixtureKeys } from '../../support/agent-fixture.js';
-import { tdx } from '../../support/kms/callers.js';
-import { agentDirectory } from '../../support/running-agent.js';
+import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.ts';
+import { createMeasuredLog } from '../../../src/guest-agent/measured-log.ts';
+import { endBoot } from '../../../src/guest-agent/provisioning/end-boot.ts';
+import { fixtureKeys } from '../../support/agent-fixture.ts';
+import { tdx } from '../../support/kms/callers.ts';
+import { agentDirectory } from '../../support/running-agent.ts';
 
 const BOOTING = ['app-id'];
 const KMS = { kind: 'kms', url: 'u', pubkey: Uint8Array.of(1), tmpCaKey: '', tmpCaCert: '' } as const;

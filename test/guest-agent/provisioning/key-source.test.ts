@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import type { AppKeys } from '../../../src/client/app-keys.js';
+import type { AppKeys } from '../../../src/client/app-keys.ts';
 import {
   checkMeasured,
   checkProvider,
@@ -10,9 +10,9 @@ import {
   keySource,
   type KeySourceInputs,
   pinOf,
-} from '../../../src/guest-agent/provisioning/key-source.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { hex, unhex } from '../../support/vectors.js';
+} from '../../../src/guest-agent/provisioning/key-source.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'key-source-'));
 afterAll(() => rmSync(folder, { recursive: true }));

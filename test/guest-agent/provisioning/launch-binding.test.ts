@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { checkLaunchBinding, type LaunchInputs } from '../../../src/guest-agent/provisioning/launch-binding.js';
-import { createMachine } from '../../../src/simulator/machines.js';
-import { mrConfigDocument } from '../../../src/simulator/snp/snp-platform.js';
-import { clock, IMAGE, SEED } from '../../support/development-kms.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { checkLaunchBinding, type LaunchInputs } from '../../../src/guest-agent/provisioning/launch-binding.ts';
+import { createMachine } from '../../../src/simulator/machines.ts';
+import { mrConfigDocument } from '../../../src/simulator/snp/snp-platform.ts';
+import { clock, IMAGE, SEED } from '../../support/development-kms.ts';
 
 const compose = { hash: Buffer.alloc(32, 1), keyProviderId: Buffer.from('abcd', 'hex'), text: '{}' };
 const other = { ...compose, hash: Buffer.alloc(32, 9) };

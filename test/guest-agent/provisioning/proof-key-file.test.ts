@@ -1,13 +1,13 @@
 import { chmodSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.js';
-import { writeKeysFile } from '../../../src/guest-agent/provisioning/keys-file.js';
-import { proofKeyOfThisBoot, storeProofKey } from '../../../src/guest-agent/provisioning/proof-key-file.js';
-import { proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { fixtureKeys, hex } from '../../support/agent-fixture.js';
-import { agentDirectory } from '../../support/running-agent.js';
+import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.ts';
+import { writeKeysFile } from '../../../src/guest-agent/provisioning/keys-file.ts';
+import { proofKeyOfThisBoot, storeProofKey } from '../../../src/guest-agent/provisioning/proof-key-file.ts';
+import { proofKeyOf } from '../../../src/lib/crypto/key-proof.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { fixtureKeys, hex } from '../../support/agent-fixture.ts';
+import { agentDirectory } from '../../support/running-agent.ts';
 
 const OF_BOOT_FLOW = fixtureKeys();
 const FETCHED = { ...OF_BOOT_FLOW, k256Key: new Uint8Array(32).fill(7), rootEpoch: 2, appEpoch: 3 };

@@ -1,10 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { type KeyInputs, obtainKeys } from '../../../src/guest-agent/provisioning/agent-keys.js';
-import { readCompose } from '../../../src/guest-agent/provisioning/machine-files.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { createAgentDirectory } from '../../support/agent-directory.js';
+import { type KeyInputs, obtainKeys } from '../../../src/guest-agent/provisioning/agent-keys.ts';
+import { readCompose } from '../../../src/guest-agent/provisioning/machine-files.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { createAgentDirectory } from '../../support/agent-directory.ts';
 
 const GOES_ON = 'asked for evidence';
 

@@ -2,12 +2,12 @@ import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, expect, it } from 'vitest';
-import { unattested } from '../../../src/http/caller/caller.js';
-import type { Caller } from '../../../src/http/caller/caller.js';
-import type { CallerIdentification } from '../../../src/http/caller/peer-info.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { GET_KEY_PATH, RawClient, handlerOf, placeOf, post, raw } from '../../support/http/fixture.js';
+import { unattested } from '../../../src/http/caller/caller.ts';
+import type { Caller } from '../../../src/http/caller/caller.ts';
+import type { CallerIdentification } from '../../../src/http/caller/peer-info.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { GET_KEY_PATH, RawClient, handlerOf, placeOf, post, raw } from '../../support/http/fixture.ts';
 
 /** Budget in bytes. One client may hold a quarter of it: 4 requests whose bodies are arriving. */
 const BYTES = 256 * 1024;

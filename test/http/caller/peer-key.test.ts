@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { rateLimitKey } from '../../../src/http/caller/peer-key.js';
+import { rateLimitKey } from '../../../src/http/caller/peer-key.ts';
 
 const tcp = (address: string): string => rateLimitKey({ kind: 'tcp', address, port: 1 });
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { AddressOrder } from '../../../src/http/client/address-order.js';
+import { AddressOrder } from '../../../src/http/client/address-order.ts';
 
 const [A, B, C] = ['10.0.0.1', '10.0.0.2', '10.0.0.3'] as const;
 

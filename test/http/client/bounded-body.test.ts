@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import { expect, it } from 'vitest';
-import { BodyTooLarge, boundedBytes } from '../../../src/http/client/bounded-body.js';
+import { BodyTooLarge, boundedBytes } from '../../../src/http/client/bounded-body.ts';
 
 const BODY = Buffer.alloc(300_000, 'record ');
 const arriving = () => Readable.from([BODY.subarray(0, 100), BODY.subarray(100, 70_000), BODY.subarray(70_000)]);

@@ -4,10 +4,10 @@ import { createServer } from 'node:https';
 import { setImmediate } from 'node:timers/promises';
 import { connect, type TLSSocket } from 'node:tls';
 import { expect, it } from 'vitest';
-import { fetchThrough } from '../../../sdk/typescript/src/mutual-tls-fetch.js';
-import { agentOver } from '../../../src/http/client/checked-agent.js';
-import { listen, until } from '../../support/sdk/tls-protocols.js';
-import { identityOf } from '../../support/verifier/sites.js';
+import { fetchThrough } from '../../../sdk/typescript/src/mutual-tls-fetch.ts';
+import { agentOver } from '../../../src/http/client/checked-agent.ts';
+import { listen, until } from '../../support/sdk/tls-protocols.ts';
+import { identityOf } from '../../support/verifier/sites.ts';
 
 /** Each connection is handed over when the server has just sent its session tickets, so that those wait unread. */
 async function start(listener: RequestListener) {

@@ -8,10 +8,10 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import * as tls from 'node:tls';
 import { describe, expect, it, onTestFinished, type TestContext, vi } from 'vitest';
-import { HttpClient, type HttpRequest } from '../../../src/http/client/client.js';
-import { isCertificateRefused, NoResponse, TimedOut } from '../../../src/http/client/failures.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
-import { requireProgram } from '../../support/require-program.js';
+import { HttpClient, type HttpRequest } from '../../../src/http/client/client.ts';
+import { isCertificateRefused, NoResponse, TimedOut } from '../../../src/http/client/failures.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
+import { requireProgram } from '../../support/require-program.ts';
 
 const ok = (headers = '', body = 'ok') => `HTTP/1.1 200 OK\r\n${headers}Content-Length: ${body.length}\r\n\r\n${body}`;
 

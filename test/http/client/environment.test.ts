@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { proxyOfEnvironment } from '../../../src/http/client/environment.js';
-import { startAgent } from '../../support/running-agent.js';
+import { proxyOfEnvironment } from '../../../src/http/client/environment.ts';
+import { startAgent } from '../../support/running-agent.ts';
 
 const https = (host: string): Parameters<NonNullable<ReturnType<typeof proxyOfEnvironment>>['bypasses']>[0] => ({
   host,

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { httpEndpoint } from '../../../src/http/client/http-endpoint.js';
+import { httpEndpoint } from '../../../src/http/client/http-endpoint.ts';
 
 it.each([
   ['http://10.0.2.2:12000', 'http://10.0.2.2:12000'],

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { LookupFailed } from '../../../src/http/client/failures.js';
-import { KnownNames } from '../../../src/http/client/known-names.js';
+import { LookupFailed } from '../../../src/http/client/failures.ts';
+import { KnownNames } from '../../../src/http/client/known-names.ts';
 
 const SECOND = 1_000;
 const MINUTE = 60 * SECOND;

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, Socket } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { KnownNames } from '../../../src/http/client/known-names.js';
-import { addressesOf, nameHasMoved, openSocket } from '../../../src/http/client/open-connection.js';
+import { KnownNames } from '../../../src/http/client/known-names.ts';
+import { addressesOf, nameHasMoved, openSocket } from '../../../src/http/client/open-connection.ts';
 
 /** Until the test ends, connections take their addresses from the returned function. */
 function ownLookup() {

@@ -2,11 +2,11 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { HttpClient } from '../../../src/http/client/client.js';
-import { attemptEach } from '../../../src/http/client/overlapping-attempts.js';
-import { Progress } from '../../../src/http/client/progress.js';
-import { connectUnverified, lastRequestOver } from '../../../src/http/client/unpooled.js';
-import { startFakeServer } from '../../support/http-fake.js';
+import { HttpClient } from '../../../src/http/client/client.ts';
+import { attemptEach } from '../../../src/http/client/overlapping-attempts.ts';
+import { Progress } from '../../../src/http/client/progress.ts';
+import { connectUnverified, lastRequestOver } from '../../../src/http/client/unpooled.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
 
 const LIMITS = { timeoutMs: 20_000, maxBytes: 1024 };
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { readPrpcResponse } from '../../../src/http/client/prpc-response.js';
-import { FormatError } from '../../../src/lib/errors/format-error.js';
+import { readPrpcResponse } from '../../../src/http/client/prpc-response.ts';
+import { FormatError } from '../../../src/lib/errors/format-error.ts';
 
 const read = (text: string) => readPrpcResponse(Buffer.from(text));
 const NOTHING = { fields: null, error: null, code: null };

@@ -7,12 +7,12 @@ import { type AddressInfo, createServer as createTcpServer, type Server, type So
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, type TestContext, vi } from 'vitest';
-import { HttpClient, type HttpRequest } from '../../../src/http/client/client.js';
-import { isCertificateRefused, NoResponse } from '../../../src/http/client/failures.js';
-import { KnownNames } from '../../../src/http/client/known-names.js';
-import { matchedResponses } from '../../../src/kms/policy/matched-responses.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
-import { requireProgram } from '../../support/require-program.js';
+import { HttpClient, type HttpRequest } from '../../../src/http/client/client.ts';
+import { isCertificateRefused, NoResponse } from '../../../src/http/client/failures.ts';
+import { KnownNames } from '../../../src/http/client/known-names.ts';
+import { matchedResponses } from '../../../src/kms/policy/matched-responses.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
+import { requireProgram } from '../../support/require-program.ts';
 
 const LIMITS = { timeoutMs: 20_000, maxBytes: 1024 };
 const MINUTE = 60_000;

@@ -1,11 +1,11 @@
 import { checkServerIdentity } from 'node:tls';
 import { expect, it, onTestFinished } from 'vitest';
-import { connectVerified, lastRequestOver, ServerNotTrusted } from '../../../src/http/client/unpooled.js';
-import { listenTls } from '../../../src/http/listen/tls.js';
-import { serverIdentity, temporaryCa } from '../../support/http/certificates.js';
-import { baseUrlOf, handlerOf } from '../../support/http/fixture.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { pem } from '../../support/mini-ca.js';
+import { connectVerified, lastRequestOver, ServerNotTrusted } from '../../../src/http/client/unpooled.ts';
+import { listenTls } from '../../../src/http/listen/tls.ts';
+import { serverIdentity, temporaryCa } from '../../support/http/certificates.ts';
+import { baseUrlOf, handlerOf } from '../../support/http/fixture.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { pem } from '../../support/mini-ca.ts';
 
 const request = { body: null, headers: {}, maxBytes: 1024, signal: new AbortController().signal };
 const authority = { ca: serverIdentity.cert, checkServerIdentity: () => undefined };

@@ -5,10 +5,10 @@ import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import { createRequestHandler } from '../../../src/http/request-handler.js';
-import { GET_KEY_PATH, fixture } from '../../support/http/fixture.js';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import { createRequestHandler } from '../../../src/http/request-handler.ts';
+import { GET_KEY_PATH, fixture } from '../../support/http/fixture.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'authority-'));
 let listener: Listener | null = null;

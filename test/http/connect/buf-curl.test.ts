@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { KEY, baseUrlOf, handlerOf } from '../../support/http/fixture.js';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { KEY, baseUrlOf, handlerOf } from '../../support/http/fixture.ts';
 
 const BUF = fileURLToPath(new URL('../../../node_modules/.bin/buf', import.meta.url));
 const run = promisify(execFile);

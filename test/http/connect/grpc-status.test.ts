@@ -4,14 +4,14 @@ import { gzipSync } from 'node:zlib';
 import { Client, compressionAlgorithms, credentials, Metadata, status, type StatusObject } from '@grpc/grpc-js';
 import { encodeEnvelope } from '@connectrpc/connect/protocol';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
-import { ANONYMOUS } from '../../../src/http/access.js';
-import { grpcMessage } from '../../../src/http/connect/refusals.js';
-import type { RequestHandler } from '../../../src/http/connection.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import { bindStream } from '../../../src/http/server-stream.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { GET_KEY_PATH, handlerOf, KEY, post, raw, RawClient, socketPath } from '../../support/http/fixture.js';
+import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.ts';
+import { ANONYMOUS } from '../../../src/http/access.ts';
+import { grpcMessage } from '../../../src/http/connect/refusals.ts';
+import type { RequestHandler } from '../../../src/http/connection.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import { bindStream } from '../../../src/http/server-stream.ts';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
+import { GET_KEY_PATH, handlerOf, KEY, post, raw, RawClient, socketPath } from '../../support/http/fixture.ts';
 
 const SERVICE_CONFIG = readFileSync(
   new URL('../../../deploy/kms/balancer/grpc-service-config.json', import.meta.url),

@@ -6,11 +6,11 @@ import {
   createGrpcWebTransport,
 } from '@connectrpc/connect-node';
 import { expect, it, onTestFinished } from 'vitest';
-import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import type { Access } from '../../../src/http/access.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { createRequestHandler } from '../../../src/http/request-handler.js';
-import { baseUrlOf, fixture, KEY } from '../../support/http/fixture.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import type { Access } from '../../../src/http/access.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { createRequestHandler } from '../../../src/http/request-handler.ts';
+import { baseUrlOf, fixture, KEY } from '../../support/http/fixture.ts';
 
 /** Rules that cannot be read the first time, so that the Connect library is not ready for the first request. */
 class BrokenOnce extends Map<string, Access> {

@@ -13,16 +13,16 @@ import { request as httpRequest } from 'node:http';
 import { connect as connectNet } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
-import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { Health, HealthCheckResponse_ServingStatus } from '../../../gen/grpc/health/v1/health_pb.js';
-import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
-import { ServerReflection as ServerReflectionAlpha } from '../../../gen/grpc/reflection/v1alpha/reflection_pb.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { listenTls } from '../../../src/http/listen/tls.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { createRequestHandler } from '../../../src/http/request-handler.js';
+import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.ts';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { Health, HealthCheckResponse_ServingStatus } from '../../../gen/grpc/health/v1/health_pb.ts';
+import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.ts';
+import { ServerReflection as ServerReflectionAlpha } from '../../../gen/grpc/reflection/v1alpha/reflection_pb.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { listenTls } from '../../../src/http/listen/tls.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { createRequestHandler } from '../../../src/http/request-handler.ts';
 import {
   GET_KEY_PATH,
   KEY,
@@ -32,8 +32,8 @@ import {
   post,
   raw,
   socketPath,
-} from '../../support/http/fixture.js';
-import { serverIdentity } from '../../support/http/certificates.js';
+} from '../../support/http/fixture.ts';
+import { serverIdentity } from '../../support/http/certificates.ts';
 
 let serving = true;
 const { options, audit } = fixture({ serving: () => serving });

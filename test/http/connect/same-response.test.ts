@@ -10,12 +10,12 @@ import { encodeEnvelope } from '@connectrpc/connect/protocol';
 import * as fc from 'fast-check';
 import { createConnection } from 'node:net';
 import { beforeEach, expect, it } from 'vitest';
-import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { cleanups } from '../../support/cleanups.js';
-import { get, post, RawClient } from '../../support/http/fixture.js';
-import { startAgent } from '../../support/running-agent.js';
+import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.ts';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { get, post, RawClient } from '../../support/http/fixture.ts';
+import { startAgent } from '../../support/running-agent.ts';
 
 const PATH = '/dstack.guestagent.v1.GuestAgent/GetKey';
 type Head = Record<string, string>;

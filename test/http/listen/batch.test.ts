@@ -4,9 +4,9 @@ import { connect as connectPlain } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Batch, listenTls } from '../../../src/http/listen/tls.js';
-import { serverIdentity } from '../../support/http/certificates.js';
-import { baseUrlOf, get, handlerOf, parseAnswers, placeOf, post } from '../../support/http/fixture.js';
+import { Batch, listenTls } from '../../../src/http/listen/tls.ts';
+import { serverIdentity } from '../../support/http/certificates.ts';
+import { baseUrlOf, get, handlerOf, parseAnswers, placeOf, post } from '../../support/http/fixture.ts';
 
 describe('a batch', () => {
   function batch() {

@@ -3,11 +3,11 @@ import { Session } from 'node:inspector/promises';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { listenTls } from '../../../src/http/listen/tls.js';
-import { WireServers } from '../../../src/http/listen/wire-servers.js';
-import { serverIdentity } from '../../support/http/certificates.js';
-import { handlerOf, placeOf } from '../../support/http/fixture.js';
-import { frame, PREFACE, SETTINGS, WINDOW_UPDATE } from '../../support/http/frames.js';
+import { listenTls } from '../../../src/http/listen/tls.ts';
+import { WireServers } from '../../../src/http/listen/wire-servers.ts';
+import { serverIdentity } from '../../support/http/certificates.ts';
+import { handlerOf, placeOf } from '../../support/http/fixture.ts';
+import { frame, PREFACE, SETTINGS, WINDOW_UPDATE } from '../../support/http/frames.ts';
 
 /** A connection error, a window update of nothing, and another frame after it. */
 const BROKEN = Buffer.concat([

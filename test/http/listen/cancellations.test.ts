@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { connect, constants } from 'node:http2';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { baseUrlOf, GET_KEY_PATH, handlerOf } from '../../support/http/fixture.js';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { baseUrlOf, GET_KEY_PATH, handlerOf } from '../../support/http/fixture.ts';
 
 const [BURST, PER_SECOND] = [1_000, 33];
 

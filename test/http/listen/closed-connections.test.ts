@@ -2,12 +2,12 @@ import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterEach, it } from 'vitest';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { listenTls } from '../../../src/http/listen/tls.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import { serverIdentity } from '../../support/http/certificates.js';
-import { handlerOf, placeOf, socketPath } from '../../support/http/fixture.js';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { listenTls } from '../../../src/http/listen/tls.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import { serverIdentity } from '../../support/http/certificates.ts';
+import { handlerOf, placeOf, socketPath } from '../../support/http/fixture.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -17,7 +17,7 @@ import {
   WINDOW_UPDATE,
   frame,
   headerBlock,
-} from '../../support/http/frames.js';
+} from '../../support/http/frames.ts';
 
 const options = { handler: handlerOf(), limits: { handshakeTimeout: 60_000 } };
 const LISTENERS: readonly (readonly [string, () => Promise<Listener>])[] = [

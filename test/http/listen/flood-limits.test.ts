@@ -3,12 +3,12 @@ import { connect } from 'node:http2';
 import { createConnection } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { FLAG, FRAME, frame, frameBytes, PREFACE } from '../../../fuzz/wire/frames.js';
-import { field } from '../../../fuzz/wire/hpack.js';
-import type { RequestHandler } from '../../../src/http/connection.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import { get, GET_KEY_PATH, handlerOf, KEY, RawClient, socketPath } from '../../support/http/fixture.js';
+import { FLAG, FRAME, frame, frameBytes, PREFACE } from '../../../fuzz/wire/frames.ts';
+import { field } from '../../../fuzz/wire/hpack.ts';
+import type { RequestHandler } from '../../../src/http/connection.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import { get, GET_KEY_PATH, handlerOf, KEY, RawClient, socketPath } from '../../support/http/fixture.ts';
 
 /** One peer may send 512 small pieces in a second, and no second passes. */
 async function listen(handler = handlerOf(), limits = {}, warn = vi.fn()) {

@@ -4,17 +4,17 @@ import { connect as connectHttp2 } from 'node:http2';
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Caller } from '../../../src/http/caller/caller.js';
-import { unattested } from '../../../src/http/caller/caller.js';
-import { ListenError } from '../../../src/lib/errors/listen-error.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import type { CallerIdentification } from '../../../src/http/caller/peer-info.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import type { UnixPlace } from '../../../src/http/listen/unix.js';
-import { createRequestHandler } from '../../../src/http/request-handler.js';
+import type { Caller } from '../../../src/http/caller/caller.ts';
+import { unattested } from '../../../src/http/caller/caller.ts';
+import { ListenError } from '../../../src/lib/errors/listen-error.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import type { CallerIdentification } from '../../../src/http/caller/peer-info.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import type { UnixPlace } from '../../../src/http/listen/unix.ts';
+import { createRequestHandler } from '../../../src/http/request-handler.ts';
 import {
   GET_KEY_PATH,
   KEY,
@@ -27,7 +27,7 @@ import {
   post,
   raw,
   socketPath,
-} from '../../support/http/fixture.js';
+} from '../../support/http/fixture.ts';
 
 const listeners: Listener[] = [];
 afterEach(async () => {

@@ -2,12 +2,12 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { peerText } from '../../../src/http/caller/caller.js';
-import { readSubnet } from '../../../src/lib/encoding/subnet.js';
-import type { ListenLimits } from '../../../src/http/listen/listener.js';
-import { parseProxyHeader } from '../../../src/http/listen/proxy-header.js';
-import { nodeResponse } from '../../../src/http/connection.js';
-import { listenTcp } from '../../../src/http/listen/tcp.js';
+import { peerText } from '../../../src/http/caller/caller.ts';
+import { readSubnet } from '../../../src/lib/encoding/subnet.ts';
+import type { ListenLimits } from '../../../src/http/listen/listener.ts';
+import { parseProxyHeader } from '../../../src/http/listen/proxy-header.ts';
+import { nodeResponse } from '../../../src/http/connection.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
 
 const v1 = (line: string): Buffer => Buffer.from(`PROXY ${line}\r\n`);
 const v2 = (hex: string): Buffer => Buffer.from(`0d0a0d0a000d0a515549540a${hex.replaceAll(' ', '')}`, 'hex');

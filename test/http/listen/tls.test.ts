@@ -6,12 +6,12 @@ import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { unattested } from '../../../src/http/caller/caller.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { listenTls } from '../../../src/http/listen/tls.js';
-import { certificate, extension, pem, testKey } from '../../support/mini-ca.js';
-import { clientIdentity, serverIdentity, temporaryCa } from '../../support/http/certificates.js';
-import { baseUrlOf, get, handlerOf, parseAnswers } from '../../support/http/fixture.js';
+import { unattested } from '../../../src/http/caller/caller.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { listenTls } from '../../../src/http/listen/tls.ts';
+import { certificate, extension, pem, testKey } from '../../support/mini-ca.ts';
+import { clientIdentity, serverIdentity, temporaryCa } from '../../support/http/certificates.ts';
+import { baseUrlOf, get, handlerOf, parseAnswers } from '../../support/http/fixture.ts';
 
 const seen: (Uint8Array | null)[] = [];
 let listener: Listener;

@@ -1,8 +1,8 @@
 import { EmptySchema } from '@bufbuild/protobuf/wkt';
 import { expect, it } from 'vitest';
-import { GetKeyArgsSchema, RawQuoteArgsSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { decodePrpcBinary } from '../../../src/http/prpc/decode-request.js';
-import { plain, refusal } from '../../support/http/message-of.js';
+import { GetKeyArgsSchema, RawQuoteArgsSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { decodePrpcBinary } from '../../../src/http/prpc/decode-request.ts';
+import { plain, refusal } from '../../support/http/message-of.ts';
 
 const NO_KEY = { path: '', purpose: '', algorithm: '' };
 const decode = (hex: string) => plain(decodePrpcBinary(GetKeyArgsSchema, Buffer.from(hex, 'hex')));

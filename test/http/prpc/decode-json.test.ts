@@ -4,17 +4,17 @@ import {
   GetKeyArgsSchema,
   GetTlsKeyArgsSchema,
   RawQuoteArgsSchema,
-} from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+} from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
 import {
   ContainerSchema,
   NetworkInformationSchema,
   SystemInfoSchema,
-} from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import { GetMetaResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { decodePrpcJson, MAX_LIST_ITEMS } from '../../../src/http/prpc/decode-json.js';
-import { MAX_JSON_DEPTH } from '../../../src/http/prpc/json-parse.js';
-import { plain, refusal } from '../../support/http/message-of.js';
+} from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import { GetMetaResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { decodePrpcJson, MAX_LIST_ITEMS } from '../../../src/http/prpc/decode-json.ts';
+import { MAX_JSON_DEPTH } from '../../../src/http/prpc/json-parse.ts';
+import { plain, refusal } from '../../support/http/message-of.ts';
 
 const NO_KEY = { path: '', purpose: '', algorithm: '' };
 const NO_TLS_KEY = {

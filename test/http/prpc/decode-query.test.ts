@@ -4,16 +4,16 @@ import {
   GetKeyArgsSchema,
   GetTlsKeyArgsSchema,
   RawQuoteArgsSchema,
-} from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+} from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
 import {
   ContainerSchema,
   NetworkInformationSchema,
   SystemInfoSchema,
-} from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import { GetMetaResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { decodePrpcQuery } from '../../../src/http/prpc/decode-query.js';
-import { MAX_QUERY_FIELDS } from '../../../src/http/prpc/query-tree.js';
-import { plain, refusal } from '../../support/http/message-of.js';
+} from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import { GetMetaResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { decodePrpcQuery } from '../../../src/http/prpc/decode-query.ts';
+import { MAX_QUERY_FIELDS } from '../../../src/http/prpc/query-tree.ts';
+import { plain, refusal } from '../../support/http/message-of.ts';
 
 const NO_KEY = { path: '', purpose: '', algorithm: '' };
 

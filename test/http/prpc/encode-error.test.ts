@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../src/http/prpc/encode-error.js';
+import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../src/http/prpc/encode-error.ts';
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
 

@@ -10,17 +10,17 @@ import {
   GetTlsKeyResponseSchema,
   VerifyResponseSchema,
   WorkerVersionSchema,
-} from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+} from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
 import {
   ContainerSchema,
   NetworkInformationSchema,
   SystemInfoSchema,
-} from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import { GetMetaResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { AttestationInfoResponseSchema, BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { HealthCheckResponseSchema } from '../../../gen/grpc/health/v1/health_pb.js';
-import { encodePrpcJson } from '../../../src/http/prpc/encode-json.js';
-import { assertPrpcShape } from '../../../src/http/prpc/field-shape.js';
+} from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import { GetMetaResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { AttestationInfoResponseSchema, BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { HealthCheckResponseSchema } from '../../../gen/grpc/health/v1/health_pb.ts';
+import { encodePrpcJson } from '../../../src/http/prpc/encode-json.ts';
+import { assertPrpcShape } from '../../../src/http/prpc/field-shape.ts';
 
 describe('every field is present, in declaration order', () => {
   it.each<[DescMessage, string]>([

@@ -1,10 +1,10 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { GetKeyRequestSchema, GetKeyResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { listenUnix } from '../../../src/http/listen/unix.js';
-import type { Listener } from '../../../src/http/listen/listener.js';
-import { createRequestHandler } from '../../../src/http/request-handler.js';
+import { GetKeyRequestSchema, GetKeyResponseSchema } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { listenUnix } from '../../../src/http/listen/unix.ts';
+import type { Listener } from '../../../src/http/listen/listener.ts';
+import { createRequestHandler } from '../../../src/http/request-handler.ts';
 import {
   KEY,
   NEEDS_EVIDENCE,
@@ -15,7 +15,7 @@ import {
   post,
   raw,
   socketPath,
-} from '../../support/http/fixture.js';
+} from '../../support/http/fixture.ts';
 
 const { options, audit } = fixture({ headers: { 'X-App-Version': 'v1' } });
 let listener: Listener;

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { prpcMethodName } from '../../../src/http/prpc/method-name.js';
+import { prpcMethodName } from '../../../src/http/prpc/method-name.ts';
 
 it.each([
   ['GetQuote', null, 'GetQuote'],

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { encodingOf, prpcMode } from '../../../src/http/prpc/mode.js';
+import { encodingOf, prpcMode } from '../../../src/http/prpc/mode.ts';
 
 const JSON_THROUGHOUT = { dispatch: 'json' };
 const PROTOBUF = { dispatch: 'protobuf' };

@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, expect, it } from 'vitest';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { eventually, inRepository, run } from '../../support/cluster/programs.js';
-import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
-import { follow } from '../../support/page.js';
-import { call } from '../../support/running-agent.js';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { eventually, inRepository, run } from '../../support/cluster/programs.ts';
+import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.ts';
+import { follow } from '../../support/page.ts';
+import { call } from '../../support/running-agent.ts';
 
 const GO = ['payments/payments'];
 const PYTHON = ['venv/bin/python', 'orders/orders.py'];

@@ -2,12 +2,12 @@
 import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { GcpLaunch } from '../../../src/attestation/appraisal/known-images.js';
-import { ByteSource } from '../../../src/attestation/launch/image-files/byte-source.js';
-import { EfiProgram } from '../../../src/attestation/launch/image-files/efi-program.js';
-import { measureImage } from '../../../src/cli/image/measure.js';
-import { boot } from '../../support/firmware/boot.js';
-import { CASES } from '../../support/firmware/cases.js';
+import type { GcpLaunch } from '../../../src/attestation/appraisal/known-images.ts';
+import { ByteSource } from '../../../src/attestation/launch/image-files/byte-source.ts';
+import { EfiProgram } from '../../../src/attestation/launch/image-files/efi-program.ts';
+import { measureImage } from '../../../src/cli/image/measure.ts';
+import { boot } from '../../support/firmware/boot.ts';
+import { CASES } from '../../support/firmware/cases.ts';
 import {
   type Files,
   fillBootPartition,
@@ -15,11 +15,11 @@ import {
   partitionDisk,
   tool,
   UKI_PATH,
-} from '../../support/firmware/disk.js';
-import { Programs } from '../../support/firmware/programs.js';
-import { expectResult, RECORDINGS, writeRecording } from '../../support/firmware/recording.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
-import { hex } from '../../support/vectors.js';
+} from '../../support/firmware/disk.ts';
+import { Programs } from '../../support/firmware/programs.ts';
+import { expectResult, RECORDINGS, writeRecording } from '../../support/firmware/recording.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
+import { hex } from '../../support/vectors.ts';
 
 const PARTS = process.env['FIRMWARE_PARTS'] ?? '';
 const ROOT_MIB = 64;

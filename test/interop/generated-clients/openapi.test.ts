@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { SEED } from '../../support/agent-directory.js';
-import { cleanups } from '../../support/cleanups.js';
-import { blocksOf, examplesOf, patternOf } from '../../support/page.js';
-import { clock, IMAGE_SETTINGS, startAgent } from '../../support/running-agent.js';
-import { startTestVerifier } from '../../support/verifier/running-verifier.js';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { SEED } from '../../support/agent-directory.ts';
+import { cleanups } from '../../support/cleanups.ts';
+import { blocksOf, examplesOf, patternOf } from '../../support/page.ts';
+import { clock, IMAGE_SETTINGS, startAgent } from '../../support/running-agent.ts';
+import { startTestVerifier } from '../../support/verifier/running-verifier.ts';
 
 const root = join(import.meta.dirname, '../../..');
 

@@ -3,7 +3,7 @@ import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { root } from '../../support/packed-package.js';
+import { root } from '../../support/packed-package.ts';
 
 const guide = readFileSync(join(root, 'docs/api.md'), 'utf8');
 const [, option = '', files = ''] = /^\$ protoc -I proto --csharp_out=\S+ (\S+) (\S+)$/m.exec(guide) ?? [];

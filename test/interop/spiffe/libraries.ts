@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
+import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.ts';
 
 const BUILT = join(import.meta.dirname, '../../../build/interop/spiffe');
 const LIBRARIES = [

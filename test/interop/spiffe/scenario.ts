@@ -7,10 +7,10 @@ import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
-import { fileGovernance, newestRoot } from '../../support/kms/rotation.js';
-import { call } from '../../support/running-agent.js';
-import { TlsClient } from '../../support/tls-client.js';
+import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.ts';
+import { fileGovernance, newestRoot } from '../../support/kms/rotation.ts';
+import { call } from '../../support/running-agent.ts';
+import { TlsClient } from '../../support/tls-client.ts';
 
 const GO = join(import.meta.dirname, '../../../build/interop/spiffe/service');
 

@@ -6,11 +6,11 @@ import { createInterface } from 'node:readline';
 import { decodeJwt } from 'jose';
 import { parse } from 'smol-toml';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
-import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.js';
-import { blocksOf } from '../../support/page.js';
-import { type Guest, rootCaOf, TokenServices, urlOf } from '../../support/token-services.js';
-import { commandWith, fileOf, PAGE, scratchFolder, Terminal } from './terminal.js';
-import { startAwsSts, startGoogleSts } from './token-exchanges.js';
+import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.ts';
+import { blocksOf } from '../../support/page.ts';
+import { type Guest, rootCaOf, TokenServices, urlOf } from '../../support/token-services.ts';
+import { commandWith, fileOf, PAGE, scratchFolder, Terminal } from './terminal.ts';
+import { startAwsSts, startGoogleSts } from './token-exchanges.ts';
 
 const ISSUER = 'https://tokens.example.com';
 const ROLE = 'arn:aws:iam::111122223333:role/shop';

@@ -1,9 +1,9 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, onTestFinished, vi } from 'vitest';
-import { follow } from '../../support/page.js';
-import { PAGE, ROOT, scratchFolder, TOOLS } from './terminal.js';
-import { vaultAddress } from './vault.js';
+import { follow } from '../../support/page.ts';
+import { PAGE, ROOT, scratchFolder, TOOLS } from './terminal.ts';
+import { vaultAddress } from './vault.ts';
 
 it('the guide leads to a secret from Vault on a laptop', async () => {
   const folder = scratchFolder();

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { rootCaOf, SOON, TokenServices, urlOf } from '../../support/token-services.js';
-import { startBalancer } from './issuer-hosts.js';
-import { commandWith } from './terminal.js';
-import { tokenOf, Vault } from './vault.js';
+import { rootCaOf, SOON, TokenServices, urlOf } from '../../support/token-services.ts';
+import { startBalancer } from './issuer-hosts.ts';
+import { commandWith } from './terminal.ts';
+import { tokenOf, Vault } from './vault.ts';
 
 it("the guide's role admits one version of one application, for Vault's audience, until it is revoked", async () => {
   const issuer = await startBalancer(() => services.replicas);

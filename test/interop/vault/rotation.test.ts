@@ -1,11 +1,11 @@
 // "When the root changes" of the guide. Vault allows clocks a minute of difference, so it takes a token for that long after `exp`.
 import { expect, it } from 'vitest';
-import { fileGovernance, newestRoot } from '../../support/kms/rotation.js';
-import { call } from '../../support/running-agent.js';
-import { type Replica, rootCaOf, SOON, TokenServices, urlOf } from '../../support/token-services.js';
-import { startBalancer, startWebServer } from './issuer-hosts.js';
-import { commandWith } from './terminal.js';
-import { Logins, tokenOf, Vault } from './vault.js';
+import { fileGovernance, newestRoot } from '../../support/kms/rotation.ts';
+import { call } from '../../support/running-agent.ts';
+import { type Replica, rootCaOf, SOON, TokenServices, urlOf } from '../../support/token-services.ts';
+import { startBalancer, startWebServer } from './issuer-hosts.ts';
+import { commandWith } from './terminal.ts';
+import { Logins, tokenOf, Vault } from './vault.ts';
 
 async function allShow({ replicas }: TokenServices, state: string): Promise<void> {
   for (const replica of replicas) {

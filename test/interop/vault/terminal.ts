@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { blocksOf, examplesOf, Shell } from '../../support/page.js';
+import { blocksOf, examplesOf, Shell } from '../../support/page.ts';
 
 export const PAGE = 'docs/guides/tokens.md';
 export const ROOT = join(import.meta.dirname, '../../..');

@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { decodeJwt, decodeProtectedHeader } from 'jose';
 import { expect, onTestFinished } from 'vitest';
-import { IMAGE } from '../../support/development-kms.js';
-import { blocksOf, examplesOf } from '../../support/page.js';
-import { call } from '../../support/running-agent.js';
-import { claimPort, sparePort } from '../../../src/cli/dev/free-port.js';
-import { type Guest, SOON, startService } from '../../support/token-services.js';
-import { commandWith, fileOf, PAGE, ROOT, Terminal } from './terminal.js';
+import { IMAGE } from '../../support/development-kms.ts';
+import { blocksOf, examplesOf } from '../../support/page.ts';
+import { call } from '../../support/running-agent.ts';
+import { claimPort, sparePort } from '../../../src/cli/dev/free-port.ts';
+import { type Guest, SOON, startService } from '../../support/token-services.ts';
+import { commandWith, fileOf, PAGE, ROOT, Terminal } from './terminal.ts';
 
 /** Vault also listens on the next port, for its cluster. */
 export async function vaultAddress(): Promise<string> {

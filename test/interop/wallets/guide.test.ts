@@ -3,9 +3,9 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { scratch } from '../../support/native/addon.js';
-import { root } from '../../support/packed-package.js';
-import { follow } from '../../support/page.js';
+import { scratch } from '../../support/native/addon.ts';
+import { root } from '../../support/packed-package.ts';
+import { follow } from '../../support/page.ts';
 
 it("leads from a key to a signature in both languages, and to a third party's check of it", async () => {
   const folder = await scratch();

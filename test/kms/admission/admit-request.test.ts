@@ -1,26 +1,26 @@
 // What a caller presents beside its evidence, and what the policy and the observers learn of it.
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.js';
+import { NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.ts';
 import {
   type BootInfo,
   bootInfo,
   bootInfoJson,
   withLegacyDeviceId,
-} from '../../../src/attestation/evidence/boot-info.js';
-import { MAX_SENT_BOOT_RECORD } from '../../../src/attestation/gpu/boot-record.js';
-import { admit, type AdmissionRequest, admitSource, type ReleaseRules } from '../../../src/kms/admission/admit.js';
-import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
-import { explainOutage } from '../../../src/kms/authorization/denial.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { bootRecordOf, gpuEvent, machineWith, testGpus } from '../../support/attestation/gpu-machine.js';
-import { SMALL_IMAGE } from '../../support/images/small-image.js';
-import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
-import { debugNitro, nitro, outcomeOf, rulesOf, snp, tcb, tdx, verified } from '../../support/kms/callers.js';
-import { registryOf } from '../../support/kms/held-roots.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../../src/attestation/evidence/boot-info.ts';
+import { MAX_SENT_BOOT_RECORD } from '../../../src/attestation/gpu/boot-record.ts';
+import { admit, type AdmissionRequest, admitSource, type ReleaseRules } from '../../../src/kms/admission/admit.ts';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.ts';
+import { explainOutage } from '../../../src/kms/authorization/denial.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { bootRecordOf, gpuEvent, machineWith, testGpus } from '../../support/attestation/gpu-machine.ts';
+import { SMALL_IMAGE } from '../../support/images/small-image.ts';
+import { tdxLiteGuest } from '../../support/images/small-image-guests.ts';
+import { debugNitro, nitro, outcomeOf, rulesOf, snp, tcb, tdx, verified } from '../../support/kms/callers.ts';
+import { registryOf } from '../../support/kms/held-roots.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const caller = { verified: await verified(tdx()), vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
 const enclave = await verified(nitro());

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { admit, type AdmissionRequest, type ReleaseRules } from '../../../src/kms/admission/admit.js';
-import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
-import { IMAGE } from '../../support/development-kms.js';
+import { admit, type AdmissionRequest, type ReleaseRules } from '../../../src/kms/admission/admit.ts';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.ts';
+import { IMAGE } from '../../support/development-kms.ts';
 import {
   debugNitro,
   gcp,
@@ -16,8 +16,8 @@ import {
   tcb,
   tdx,
   verified,
-} from '../../support/kms/callers.js';
-import { registryOf } from '../../support/kms/held-roots.js';
+} from '../../support/kms/callers.ts';
+import { registryOf } from '../../support/kms/held-roots.ts';
 
 type Row = [caller: string, outcome: string, asked: string, evidence: Machine, operator?: Operator];
 

@@ -1,19 +1,19 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { isOrdered } from '../../../src/attestation/evidence/ordered.js';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import { orderedEvidence } from '../../../src/attester/ordered-evidence.js';
-import { checkProof, type ProofRequest } from '../../../src/kms/admission/check-proof.js';
-import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { certifiedRoot } from '../../../src/kms/roots/generate-keys.js';
-import { makeProof } from '../../../src/lib/crypto/key-proof.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { NOW } from '../../support/development-kms.js';
-import { app, gcp, nitro, nitroTpm, snp, tdx, verified } from '../../support/kms/callers.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { isOrdered } from '../../../src/attestation/evidence/ordered.ts';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import { orderedEvidence } from '../../../src/attester/ordered-evidence.ts';
+import { checkProof, type ProofRequest } from '../../../src/kms/admission/check-proof.ts';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { certifiedRoot } from '../../../src/kms/roots/generate-keys.ts';
+import { makeProof } from '../../../src/lib/crypto/key-proof.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { app, gcp, nitro, nitroTpm, snp, tdx, verified } from '../../support/kms/callers.ts';
 
 async function booted(machine: EvidenceSource): Promise<EvidenceSource> {
   await machine.emitEvent?.('system-ready', new Uint8Array());

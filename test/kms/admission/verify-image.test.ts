@@ -1,18 +1,18 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import type { ImageRules, SnpLaunch, TdxLaunch } from '../../../src/attestation/appraisal/known-images.js';
-import { verifyImage } from '../../../src/kms/admission/verify-image.js';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import type { ImageRules, SnpLaunch, TdxLaunch } from '../../../src/attestation/appraisal/known-images.ts';
+import { verifyImage } from '../../../src/kms/admission/verify-image.ts';
 import {
   evidenceCertificates,
   evidenceCollateral,
   evidenceIndex,
   evidenceRoots,
-} from '../../support/attestation/evidence-index.js';
-import { hex, vector } from '../../support/vectors.js';
+} from '../../support/attestation/evidence-index.ts';
+import { hex, vector } from '../../support/vectors.ts';
 
 const GOOGLE = '0cca9ec161b09288802e5a112255d21340ed5b797f5fe29cecccfd8f67b9f802';
 /** Third event of PCR 2 in the recorded firmware log (notes/attestation.md section 2.5). */

@@ -14,12 +14,12 @@ import {
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
-import { readSegment } from '../../../src/kms/audit/segment.js';
-import { verifyLog } from '../../../src/kms/audit/verify-log.js';
-import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
-import { Disk, newDirectory, openLog, releaseOf, releaseTo, root } from '../../support/kms/audit-log.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { SegmentFiles } from '../../../src/kms/audit/segment-files.ts';
+import { readSegment } from '../../../src/kms/audit/segment.ts';
+import { verifyLog } from '../../../src/kms/audit/verify-log.ts';
+import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.ts';
+import { Disk, newDirectory, openLog, releaseOf, releaseTo, root } from '../../support/kms/audit-log.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const segments = (directory: string): string[] =>
   readdirSync(directory)

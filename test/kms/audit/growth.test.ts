@@ -1,9 +1,9 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import { measureGrowth } from '../../../src/kms/audit/growth.js';
-import { segmentNames } from '../../../src/kms/audit/segment-files.js';
-import { newDirectory, openLog, releaseTo } from '../../support/kms/audit-log.js';
+import { measureGrowth } from '../../../src/kms/audit/growth.ts';
+import { segmentNames } from '../../../src/kms/audit/segment-files.ts';
+import { newDirectory, openLog, releaseTo } from '../../support/kms/audit-log.ts';
 
 const HOUR_MS = 3_600_000;
 const NEVER = 36_500;

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { keyHistory } from '../../../src/kms/audit/log-history.js';
-import type { Release } from '../../../src/kms/release/release-log.js';
-import { openLog, releaseOf } from '../../support/kms/audit-log.js';
-import { scratch } from '../../support/native/addon.js';
+import { keyHistory } from '../../../src/kms/audit/log-history.ts';
+import type { Release } from '../../../src/kms/release/release-log.ts';
+import { openLog, releaseOf } from '../../support/kms/audit-log.ts';
+import { scratch } from '../../support/native/addon.ts';
 
 const certificate = { subject: 'dstack-gateway' } as NonNullable<Release['certificate']>;
 const CALLS: [calls: Partial<Release>[], isPinned: boolean, hasBooted: boolean][] = [

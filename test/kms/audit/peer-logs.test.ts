@@ -1,13 +1,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type { LogCheckpoint } from '../../../src/kms/audit/log-checkpoint.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { metricsText } from '../../../src/lib/metrics/metric.js';
-import { checkpointFile } from '../../../src/kms/audit/checkpoint-file.js';
-import type { KnownLogs } from '../../../src/kms/audit/peer-alarms.js';
-import { PeerLogs } from '../../../src/kms/audit/peer-logs.js';
-import { auditKeys, newDirectory, root } from '../../support/kms/audit-log.js';
+import type { LogCheckpoint } from '../../../src/kms/audit/log-checkpoint.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { metricsText } from '../../../src/lib/metrics/metric.ts';
+import { checkpointFile } from '../../../src/kms/audit/checkpoint-file.ts';
+import type { KnownLogs } from '../../../src/kms/audit/peer-alarms.ts';
+import { PeerLogs } from '../../../src/kms/audit/peer-logs.ts';
+import { auditKeys, newDirectory, root } from '../../support/kms/audit-log.ts';
 
 const URL_OF_PEER = 'https://kms-a.example';
 

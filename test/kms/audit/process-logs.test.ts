@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
-import { readProcessLogs } from '../../../src/kms/audit/process-logs.js';
+import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.ts';
+import { readProcessLogs } from '../../../src/kms/audit/process-logs.ts';
 
 it('reads the logs of 10,000 processes, and no more', async () => {
   const lines = Array.from({ length: 10_001 }, (_, pid) => {

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { admit } from '../../../src/kms/admission/admit.js';
-import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.js';
-import { releaseMembers } from '../../../src/kms/audit/release-members.js';
-import { nitroTpm, rulesOf, snp, tdx, verified } from '../../support/kms/callers.js';
-import { keys } from '../../support/kms/root-keys.js';
+import { admit } from '../../../src/kms/admission/admit.ts';
+import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.ts';
+import { releaseMembers } from '../../../src/kms/audit/release-members.ts';
+import { nitroTpm, rulesOf, snp, tdx, verified } from '../../support/kms/callers.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 it.each([
   ['TDX', tdx(), 'UpToDate', undefined],

@@ -1,16 +1,16 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { exportAudit } from '../../../src/cli/audit/releases.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
-import { RetentionClock } from '../../../src/kms/audit/retention-clock.js';
-import { deleteExpired, startRetention } from '../../../src/kms/audit/retention.js';
-import { verifyLog } from '../../../src/kms/audit/verify-log.js';
-import { configOf } from '../../support/development-kms.js';
-import { filesOf, linesOf, printed } from '../../support/kms/audit-files.js';
-import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.js';
-import { observedWorkspace } from '../../support/observed-kms.js';
-import { createRootedKms } from '../../support/kms/first-root.js';
+import { exportAudit } from '../../../src/cli/audit/releases.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.ts';
+import { RetentionClock } from '../../../src/kms/audit/retention-clock.ts';
+import { deleteExpired, startRetention } from '../../../src/kms/audit/retention.ts';
+import { verifyLog } from '../../../src/kms/audit/verify-log.ts';
+import { configOf } from '../../support/development-kms.ts';
+import { filesOf, linesOf, printed } from '../../support/kms/audit-files.ts';
+import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.ts';
+import { observedWorkspace } from '../../support/observed-kms.ts';
+import { createRootedKms } from '../../support/kms/first-root.ts';
 
 const day = (number: number): number => Date.UTC(2024, 0, number);
 const MISSING = [expect.stringMatching(/^records 1 to \d+ are missing/)];

@@ -2,14 +2,14 @@ import { appendFileSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSyn
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
-import { LogFacts, MAX_ROWS } from '../../../src/kms/audit/log-facts.js';
-import { appsHeldTo, keyHistory, versionsBeforeMark } from '../../../src/kms/audit/log-history.js';
-import { deleteFiles } from '../../../src/kms/audit/retention.js';
-import { keepSummarized, summarize } from '../../../src/kms/audit/summary.js';
-import { loadSummary } from '../../../src/kms/audit/summary-file.js';
-import { historyOf } from '../../../src/kms/rotation/key-history.js';
-import { newDirectory } from '../../support/kms/audit-log.js';
+import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.ts';
+import { LogFacts, MAX_ROWS } from '../../../src/kms/audit/log-facts.ts';
+import { appsHeldTo, keyHistory, versionsBeforeMark } from '../../../src/kms/audit/log-history.ts';
+import { deleteFiles } from '../../../src/kms/audit/retention.ts';
+import { keepSummarized, summarize } from '../../../src/kms/audit/summary.ts';
+import { loadSummary } from '../../../src/kms/audit/summary-file.ts';
+import { historyOf } from '../../../src/kms/rotation/key-history.ts';
+import { newDirectory } from '../../support/kms/audit-log.ts';
 
 const [APP, OTHER] = ['a'.repeat(40), 'b'.repeat(40)];
 const hashOf = (version: number): string => String(version).padStart(16, '0').padEnd(64, '0');

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { afterAll, expect, it } from 'vitest';
-import { LogCheck, type LogReport } from '../../../src/kms/audit/verify-log.js';
-import { linesOf, rehashed, textOf } from '../../support/kms/audit-files.js';
-import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.js';
+import { LogCheck, type LogReport } from '../../../src/kms/audit/verify-log.ts';
+import { linesOf, rehashed, textOf } from '../../support/kms/audit-files.ts';
+import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.ts';
 
 // Three runs of a KMS over several files; the last one is killed before it signs.
 const directory = newDirectory(afterAll);

@@ -1,10 +1,10 @@
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import type { LogCheckpoint } from '../../../src/kms/audit/log-checkpoint.js';
-import { readSegment } from '../../../src/kms/audit/segment.js';
-import { verifyLog } from '../../../src/kms/audit/verify-log.js';
-import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.js';
+import type { LogCheckpoint } from '../../../src/kms/audit/log-checkpoint.ts';
+import { readSegment } from '../../../src/kms/audit/segment.ts';
+import { verifyLog } from '../../../src/kms/audit/verify-log.ts';
+import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.ts';
 
 const whole = newDirectory(afterAll);
 const checkpoints: LogCheckpoint[] = [];

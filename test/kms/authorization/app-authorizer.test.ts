@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { type AppAuthorizer, forwardingTo } from '../../../src/kms/authorization/app-authorizer.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
+import { type AppAuthorizer, forwardingTo } from '../../../src/kms/authorization/app-authorizer.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
 
 const wrapped = forwardingTo(createDevPolicy(''));
 

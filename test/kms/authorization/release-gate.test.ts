@@ -1,18 +1,18 @@
 import { expect, expectTypeOf, it } from 'vitest';
-import { admit, type AdmissionRules } from '../../../src/kms/admission/admit.js';
-import type { Guards } from '../../../src/kms/epochs/release-policy.js';
-import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
+import { admit, type AdmissionRules } from '../../../src/kms/admission/admit.ts';
+import type { Guards } from '../../../src/kms/epochs/release-policy.ts';
+import type { KmsDependencies } from '../../../src/kms/handlers/kms.ts';
 import {
   assertAdmitsItself,
   assertGateOpen,
   ownGateProblem,
   releaseGatesOf,
-} from '../../../src/kms/authorization/release-gate.js';
-import type { SessionBindingOptions } from '../../../src/kms/admission/session-binding.js';
-import type { OnboardingOptions } from '../../../src/onboard/onboarding.js';
-import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
-import { configOf, createWorkspace, IMAGE, machineOf } from '../../support/development-kms.js';
-import { DEFAULT_GATES } from '../../support/kms/gates.js';
+} from '../../../src/kms/authorization/release-gate.ts';
+import type { SessionBindingOptions } from '../../../src/kms/admission/session-binding.ts';
+import type { OnboardingOptions } from '../../../src/onboard/onboarding.ts';
+import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.ts';
+import { configOf, createWorkspace, IMAGE, machineOf } from '../../support/development-kms.ts';
+import { DEFAULT_GATES } from '../../support/kms/gates.ts';
 import {
   app,
   gcp,
@@ -24,8 +24,8 @@ import {
   snp,
   tdx,
   verified,
-} from '../../support/kms/callers.js';
-import type { Epochs } from '../../../src/kms/rotation/epochs.js';
+} from '../../support/kms/callers.ts';
+import type { Epochs } from '../../../src/kms/rotation/epochs.ts';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
 

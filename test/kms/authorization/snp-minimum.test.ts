@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { cpuidText, levelsOf } from '../../../src/attestation/sev-snp/firmware.js';
-import type { SnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.js';
-import { admit } from '../../../src/kms/admission/admit.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { withLocalSnpMinimum } from '../../../src/kms/authorization/snp-minimum.js';
-import { rulesOf, snp, verified } from '../../support/kms/callers.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { cpuidText, levelsOf } from '../../../src/attestation/sev-snp/firmware.ts';
+import type { SnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.ts';
+import { admit } from '../../../src/kms/admission/admit.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { withLocalSnpMinimum } from '../../../src/kms/authorization/snp-minimum.ts';
+import { rulesOf, snp, verified } from '../../support/kms/callers.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 describe('an SEV-SNP machine', async () => {
   const machine = await verified(snp());

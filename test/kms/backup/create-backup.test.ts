@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { describe, expect, it } from 'vitest';
-import { MAX_BACKUP_EPOCHS } from '../../../src/kms/backup/backup-file.js';
-import { type BackupDependencies, createBackup } from '../../../src/kms/backup/create-backup.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
-import { rulesOf } from '../../support/kms/callers.js';
-import { hashOf, rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { MAX_BACKUP_EPOCHS } from '../../../src/kms/backup/backup-file.ts';
+import { type BackupDependencies, createBackup } from '../../../src/kms/backup/create-backup.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.ts';
+import { rulesOf } from '../../support/kms/callers.ts';
+import { hashOf, rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const never = () => expect.unreachable();
 const holder = async (name: string) => ({ name, recipient: await identityToRecipient(await generateIdentity()) });

@@ -1,22 +1,22 @@
 import { randomBytes } from 'node:crypto';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect, it } from 'vitest';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { ageDecrypt } from '../../../src/kms/backup/age.js';
-import { authorizeRestore } from '../../../src/kms/backup/authorize-restore.js';
-import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
-import { type BackupRecord, createBackup } from '../../../src/kms/backup/create-backup.js';
-import { Restore } from '../../../src/kms/backup/restore.js';
-import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
-import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
-import { backupId, signBackup } from '../../../src/kms/backup/signatures.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { outcomeOf, rulesOf, tdx, verifierOf } from '../../support/kms/callers.js';
-import { hashOf, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { ageDecrypt } from '../../../src/kms/backup/age.ts';
+import { authorizeRestore } from '../../../src/kms/backup/authorize-restore.ts';
+import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.ts';
+import { type BackupRecord, createBackup } from '../../../src/kms/backup/create-backup.ts';
+import { Restore } from '../../../src/kms/backup/restore.ts';
+import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.ts';
+import { sealBackup } from '../../../src/kms/backup/seal.ts';
+import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.ts';
+import { backupId, signBackup } from '../../../src/kms/backup/signatures.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { outcomeOf, rulesOf, tdx, verifierOf } from '../../support/kms/callers.ts';
+import { hashOf, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.ts';
 
 const holders = await Promise.all(
   ['a', 'b'].map(async (name) => {

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readAdminTls } from '../../../src/kms/config/admin-tls.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
-import { ROOT_KEY, ROOT_PEM, TEMP_KEY } from '../../support/test-kms.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { readAdminTls } from '../../../src/kms/config/admin-tls.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
+import { ROOT_KEY, ROOT_PEM, TEMP_KEY } from '../../support/test-kms.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 it.each([
   ['the key of another certificate', p256KeyToPem(TEMP_KEY), ROOT_PEM],

@@ -1,12 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import { rootCertificates } from 'node:tls';
 import { describe, expect, it } from 'vitest';
-import { chainOf, chainTable } from '../../../src/kms/config/chain-config.js';
-import { completedConfig } from '../../support/kms/completed-config.js';
-import { sharedCa } from '../../../src/kms/config/shared-ca.js';
-import { readToml } from '../../../src/lib/config/toml.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { authority, issuedBy, pem, SERVER_KEY } from '../../support/chain/authorities.js';
+import { chainOf, chainTable } from '../../../src/kms/config/chain-config.ts';
+import { completedConfig } from '../../support/kms/completed-config.ts';
+import { sharedCa } from '../../../src/kms/config/shared-ca.ts';
+import { readToml } from '../../../src/lib/config/toml.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { authority, issuedBy, pem, SERVER_KEY } from '../../support/chain/authorities.ts';
 
 const CONTRACT = { kms_contract: 'ab'.repeat(20), chain_id: 1 };
 const [A, B, C] = [authority('A'), authority('B'), authority('C')];

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { completedConfig } from '../../support/kms/completed-config.js';
-import { authority, pem } from '../../support/chain/authorities.js';
+import { completedConfig } from '../../support/kms/completed-config.ts';
+import { authority, pem } from '../../support/chain/authorities.ts';
 
 const VALID = {
   rpc_urls: ['a', 'b', 'c', 'd'].map((name) => ({ url: `https://${name}.example/secret`, ca: pem(authority(name)) })),

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { configOfOptions } from '../../../src/cli/chain/config-of-options.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { authority, pem } from '../../support/chain/authorities.js';
+import { configOfOptions } from '../../../src/cli/chain/config-of-options.ts';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { authority, pem } from '../../support/chain/authorities.ts';
 
 const CONTRACT = { kms_contract: 'ab'.repeat(20), chain_id: 1 };
 const WAIVERS = ['insecure_allow_http', 'insecure_allow_public_cas', 'insecure_allow_few_providers'] as const;

@@ -1,7 +1,7 @@
-import { SHARED_ENCLAVE_DEVICE_ID } from '../../../src/attestation/evidence/legacy-device-id.js';
+import { SHARED_ENCLAVE_DEVICE_ID } from '../../../src/attestation/evidence/legacy-device-id.ts';
 import { describe, expect, it } from 'vitest';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { completedConfig } from '../../support/kms/completed-config.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { completedConfig } from '../../support/kms/completed-config.ts';
 
 const invalid = (value: unknown, key: string): void => {
   expect(() => completedConfig(value, 'kms.toml')).toThrowError(

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { parse } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { type KmsConfig, parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { mergeDocuments } from '../../../src/lib/config/merge.js';
+import { type KmsConfig, parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { mergeDocuments } from '../../../src/lib/config/merge.ts';
 
 const POLICY = { core: { auth_api: { webhook: { url: 'http://localhost' } } } };
 const HASH = `auth_token_hash = "${'ab'.repeat(32)}"`;

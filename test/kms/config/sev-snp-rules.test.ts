@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { appraisalTable } from '../../../src/kms/config/appraisal-config.js';
-import { kmsAttestationTable, snpProblems } from '../../../src/kms/config/sev-snp-rules.js';
+import { appraisalTable } from '../../../src/kms/config/appraisal-config.ts';
+import { kmsAttestationTable, snpProblems } from '../../../src/kms/config/sev-snp-rules.ts';
 
 const MINIMUM = { sev_snp_tcb_requirements_file: join(mkdtempSync(join(tmpdir(), 'snp-')), 'minimum.json') };
 writeFileSync(

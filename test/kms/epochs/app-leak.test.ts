@@ -6,8 +6,8 @@ import {
   readLeakNotice,
   versionNames,
   writeLeakNotice,
-} from '../../../src/kms/epochs/app-leak.js';
-import { rootOf } from '../../support/kms/held-roots.js';
+} from '../../../src/kms/epochs/app-leak.ts';
+import { rootOf } from '../../support/kms/held-roots.ts';
 
 it('a notice counts only whole, under its root and in its response', () => {
   const leak = { appEpoch: 7, versions: ['ab'.repeat(8), 'cd'.repeat(8)] };

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import type { AdmissionRequest } from '../../../src/kms/admission/admit.js';
-import type { KeyEpochs } from '../../../src/kms/authorization/app-authorizer.js';
-import { assertSafeCurrentKeys } from '../../../src/kms/epochs/compromised-keys.js';
-import { assertBootUnderNewestEpoch } from '../../../src/kms/epochs/contract-boot.js';
-import { grantEpochs } from '../../../src/kms/epochs/grant-epochs.js';
-import { assertNotReplayed } from '../../../src/kms/epochs/replayed-evidence.js';
-import { hasLeakMark, withLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { MACHINE } from '../../support/chain/machines.js';
-import { app, bootOf, nitro, outcomeOf, snp, tdx, verified } from '../../support/kms/callers.js';
-import { afterLeakAt, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import type { AdmissionRequest } from '../../../src/kms/admission/admit.ts';
+import type { KeyEpochs } from '../../../src/kms/authorization/app-authorizer.ts';
+import { assertSafeCurrentKeys } from '../../../src/kms/epochs/compromised-keys.ts';
+import { assertBootUnderNewestEpoch } from '../../../src/kms/epochs/contract-boot.ts';
+import { grantEpochs } from '../../../src/kms/epochs/grant-epochs.ts';
+import { assertNotReplayed } from '../../../src/kms/epochs/replayed-evidence.ts';
+import { hasLeakMark, withLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { MACHINE } from '../../support/chain/machines.ts';
+import { app, bootOf, nitro, outcomeOf, snp, tdx, verified } from '../../support/kms/callers.ts';
+import { afterLeakAt, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.ts';
 
 const providerOf = (letter: string) => ({ name: 'kms', id: hex(rootOf(letter).rootCaKey.spki) }) as const;
 const under = (letter: string, appEpoch?: number) => ({

@@ -1,12 +1,12 @@
 // The root of a request that names none. `compromised-keys.test.ts` has the refusals after a leak.
 import { expect, it } from 'vitest';
-import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
-import { type EpochRequest, grantEpochs, type GrantRules } from '../../../src/kms/epochs/grant-epochs.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { MACHINE } from '../../support/chain/machines.js';
-import { outcomeOf, tdx, verified } from '../../support/kms/callers.js';
-import { registryOf, rootsOf } from '../../support/kms/held-roots.js';
-import { refusedWith } from '../../support/refused-with.js';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.ts';
+import { type EpochRequest, grantEpochs, type GrantRules } from '../../../src/kms/epochs/grant-epochs.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { MACHINE } from '../../support/chain/machines.ts';
+import { outcomeOf, tdx, verified } from '../../support/kms/callers.ts';
+import { registryOf, rootsOf } from '../../support/kms/held-roots.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const machine = await verified(tdx());
 const planned = new Keyring(rootsOf('ABCD'), 3);

@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
-import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/authorization/app-authorizer.js';
-import type { PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { MACHINE } from '../../support/chain/machines.js';
-import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
-import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
-import { guardsOf } from '../../support/kms/guards.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
+import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/authorization/app-authorizer.ts';
+import type { PeerRecords } from '../../../src/kms/epochs/epoch-guard.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { MACHINE } from '../../support/chain/machines.ts';
+import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
+import { guardedPolicy } from '../../../src/kms/epochs/release-policy.ts';
+import { guardsOf } from '../../support/kms/guards.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
 function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, peers?: PeerRecords) {

@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import type { CurrentRoot } from '../../../src/kms/authorization/app-authorizer.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import type { CurrentRoot } from '../../../src/kms/authorization/app-authorizer.ts';
 import {
   epochRows,
   registeredConflict,
   registryProblem,
   unconfirmedProblem,
-} from '../../../src/kms/epochs/epoch-report.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { hashOf, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+} from '../../../src/kms/epochs/epoch-report.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { hashOf, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const keyringOf = (held: string) => new Keyring(rootsOf(held.replace('|', '')), registryOf(held).rootEpoch);
 /** A policy service that names only the current root. */

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { type GatewayRole, gatewayRole, rootsOfChain } from '../../../src/kms/epochs/gateway-chains.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { NOW } from '../../support/development-kms.js';
-import { afterLeakAt, rootsOf, signersAndKeys } from '../../support/kms/held-roots.js';
+import { type GatewayRole, gatewayRole, rootsOfChain } from '../../../src/kms/epochs/gateway-chains.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { afterLeakAt, rootsOf, signersAndKeys } from '../../support/kms/held-roots.ts';
 
 const ROOTS = 'ABCDEFGHIJKL';
 

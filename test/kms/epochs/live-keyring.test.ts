@@ -1,11 +1,11 @@
 import { expect, it, vi } from 'vitest';
-import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { loadRoots } from '../../../src/kms/epochs/served-roots.js';
-import { certifiedRoot } from '../../../src/kms/roots/generate-keys.js';
-import { storedRoot } from '../../../src/kms/keys/stored-roots.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
-import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { loadRoots } from '../../../src/kms/epochs/served-roots.ts';
+import { certifiedRoot } from '../../../src/kms/roots/generate-keys.ts';
+import { storedRoot } from '../../../src/kms/keys/stored-roots.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { certificateEnd } from '../../../src/lib/x509/certificate-end.ts';
+import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.ts';
 
 type Kms = Awaited<ReturnType<typeof holding>>;
 const DAY = 86_400;

@@ -1,15 +1,15 @@
 import { expect, it } from 'vitest';
-import { ownApplication } from '../../../src/kms/epochs/own-application.js';
-import { releasePolicy } from '../../../src/kms/epochs/release-policy.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { makeRpcCertificate } from '../../../src/kms/keys/rpc-certificate.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { MACHINE } from '../../support/chain/machines.js';
-import { NOW } from '../../support/development-kms.js';
-import { app, bootOf, type Machine, tdx } from '../../support/kms/callers.js';
-import { guardsOf } from '../../support/kms/guards.js';
-import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { ownApplication } from '../../../src/kms/epochs/own-application.ts';
+import { releasePolicy } from '../../../src/kms/epochs/release-policy.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { makeRpcCertificate } from '../../../src/kms/keys/rpc-certificate.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { MACHINE } from '../../support/chain/machines.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { app, bootOf, type Machine, tdx } from '../../support/kms/callers.ts';
+import { guardsOf } from '../../support/kms/guards.ts';
+import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const { rootCa, tmpCaKey: key } = rootOf('A');
 const certificateOf = (evidence: Machine | null) =>

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { epochsUnderPin } from '../../../src/kms/epochs/pinned-epoch.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import { epochsUnderPin } from '../../../src/kms/epochs/pinned-epoch.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { rootOf, rootsOf } from '../../support/kms/held-roots.ts';
 
 const under = (pin: string, rootEpoch: number | null) =>
   epochsUnderPin(new Keyring(rootsOf('ABC'), 2), pin === '' ? new Uint8Array() : rootOf(pin).rootCaKey.spki, {

@@ -1,17 +1,17 @@
 // The epoch guard records a leak that the policy names, and waits for the peers before it decides.
 // `epoch-guard.test.ts` has the rollbacks.
 import { expect, it } from 'vitest';
-import type { NamedEpochs } from '../../../src/kms/authorization/app-authorizer.js';
-import type { EarlierVersion } from '../../../src/kms/epochs/app-leak.js';
-import { EpochGuard, type GuardServices } from '../../../src/kms/epochs/epoch-guard.js';
-import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
-import type { AppRecord } from '../../../src/kms/keys/stored-epochs.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { MACHINE } from '../../support/chain/machines.js';
-import { AS_SERVICE, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
-import { refusedWith } from '../../support/refused-with.js';
+import type { NamedEpochs } from '../../../src/kms/authorization/app-authorizer.ts';
+import type { EarlierVersion } from '../../../src/kms/epochs/app-leak.ts';
+import { EpochGuard, type GuardServices } from '../../../src/kms/epochs/epoch-guard.ts';
+import { guardedPolicy } from '../../../src/kms/epochs/release-policy.ts';
+import type { AppRecord } from '../../../src/kms/keys/stored-epochs.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { MACHINE } from '../../support/chain/machines.ts';
+import { AS_SERVICE, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const { appId } = MACHINE;
 const keyring = new Keyring(rootsOf('AB'), 1);

@@ -7,9 +7,9 @@ import {
   rollbackOf,
   rollbacksIn,
   stayRollbackOf,
-} from '../../../src/kms/epochs/rollbacks.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+} from '../../../src/kms/epochs/rollbacks.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const leaked = (appEpoch: number, upTo: number, ...versions: string[]) => ({
   appEpoch,

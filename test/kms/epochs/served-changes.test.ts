@@ -1,8 +1,8 @@
 // Changes of the record reach the disk and the peers' journal. `served-epochs.test.ts` has the refusals.
 import { expect, it } from 'vitest';
-import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { afterLeakAt, hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { afterLeakAt, hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const [first, second] = [new Keyring(rootsOf('A'), 0), new Keyring(rootsOf('AB'), 1)];
 const leakUpTo = (appEpoch: number, ...versions: string[]) => ({ appEpoch, versions });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { hashesOf, Keyring } from '../../../src/kms/keys/keyring.js';
-import { hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { hashesOf, Keyring } from '../../../src/kms/keys/keyring.ts';
+import { hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const serving = (letters: string) => new Keyring(rootsOf(letters), letters.length - 1);
 const recordOf = (rootEpoch: number, roots: string[], apps = {}) => ({

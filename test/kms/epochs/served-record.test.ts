@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { mergedRecords, readSentRecord, servedUpTo, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
-import { hashesOf } from '../../../src/kms/keys/keyring.js';
-import { rootsOf } from '../../support/kms/held-roots.js';
+import { mergedRecords, readSentRecord, servedUpTo, writeSentRecord } from '../../../src/kms/epochs/served-record.ts';
+import { hashesOf } from '../../../src/kms/keys/keyring.ts';
+import { rootsOf } from '../../support/kms/held-roots.ts';
 
 const held = (letters: string) => hashesOf(rootsOf(letters));
 const recordOf = (letters: string, apps: readonly number[], oldestRootEpoch = 0) => ({

@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { loadRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
-import { newestRoot, storedRoot, withoutRoot, withRoot } from '../../../src/kms/keys/stored-roots.js';
-import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
-import { rootOf, storing } from '../../support/kms/held-roots.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { loadRoots, serveRoots } from '../../../src/kms/epochs/served-roots.ts';
+import { newestRoot, storedRoot, withoutRoot, withRoot } from '../../../src/kms/keys/stored-roots.ts';
+import { certificateEnd } from '../../../src/lib/x509/certificate-end.ts';
+import { rootOf, storing } from '../../support/kms/held-roots.ts';
 
 const isIssuedBy = (pem: string, letter: string): boolean =>
   new X509Certificate(pem).verify(new X509Certificate(rootOf(letter).rootCa.certificatePem).publicKey);

@@ -1,16 +1,16 @@
 import { X509Certificate } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { serveRoots } from '../../../src/kms/epochs/served-roots.js';
-import { ShownRoots } from '../../../src/kms/epochs/shown-roots.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { attestationIn } from '../../../src/kms/keys/rpc-certificate.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
-import { readRootList } from '../../../src/lib/x509/dstack-extensions.js';
-import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
-import { rootProtocol } from '../../../src/lib/x509/root-links.js';
-import { afterLeakAt, rootOf, signersAndKeys, storing } from '../../support/kms/held-roots.js';
+import { serveRoots } from '../../../src/kms/epochs/served-roots.ts';
+import { ShownRoots } from '../../../src/kms/epochs/shown-roots.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { attestationIn } from '../../../src/kms/keys/rpc-certificate.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { certificateEnd } from '../../../src/lib/x509/certificate-end.ts';
+import { readRootList } from '../../../src/lib/x509/dstack-extensions.ts';
+import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { rootProtocol } from '../../../src/lib/x509/root-links.ts';
+import { afterLeakAt, rootOf, signersAndKeys, storing } from '../../support/kms/held-roots.ts';
 
 const ROOTS = 'ABCDE';
 const services = await storing(ROOTS);

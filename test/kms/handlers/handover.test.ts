@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { type HandoverDependencies, handoverRows } from '../../../src/kms/handlers/handover.js';
+import { type HandoverDependencies, handoverRows } from '../../../src/kms/handlers/handover.ts';
 
 it.each([
   ['bindSession', 'half a MiB of evidence in hex', 1024 * 1024],

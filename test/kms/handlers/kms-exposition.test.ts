@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { kmsExposition } from '../../../src/kms/handlers/kms-exposition.js';
+import { kmsExposition } from '../../../src/kms/handlers/kms-exposition.ts';
 
 it('has only numbers for values, from the first scrape on', async () => {
   const text = await kmsExposition(() => [], { report: async () => ({ ready: true, checks: [] }) }).text();

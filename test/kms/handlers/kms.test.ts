@@ -1,10 +1,10 @@
 import type { DescService } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { type KmsDependencies, kmsService } from '../../../src/kms/handlers/kms.js';
-import { RELEASING_METHODS } from '../../../src/kms/release/release-log.js';
-import { type OnboardDependencies, onboardService } from '../../../src/onboard/handlers/onboard.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { type KmsDependencies, kmsService } from '../../../src/kms/handlers/kms.ts';
+import { RELEASING_METHODS } from '../../../src/kms/release/release-log.ts';
+import { type OnboardDependencies, onboardService } from '../../../src/onboard/handlers/onboard.ts';
 
 const methods = (service: DescService): string[] =>
   service.methods.map((method) => `${service.typeName}/${method.name}`);

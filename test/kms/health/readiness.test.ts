@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { type Problem, Readiness } from '../../../src/kms/health/readiness.js';
+import { type Problem, Readiness } from '../../../src/kms/health/readiness.ts';
 
 const FAILED: Problem = { status: 'failed', reason: 'away', detail: '' };
 

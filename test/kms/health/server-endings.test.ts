@@ -2,14 +2,14 @@ import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { ServiceEndings } from '../../../src/policy-service/service-endings.js';
-import { serverEndings } from '../../../src/kms/health/tls-chain.js';
-import { readDatabaseUrl } from '../../../src/policy-service/database/database-url.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { metricsText } from '../../../src/lib/metrics/metric.js';
-import { leadOf } from '../../../src/lib/x509/ending.js';
-import { authority, issuedBy } from '../../support/chain/authorities.js';
-import { type TestCertificate, testKey } from '../../support/mini-ca.js';
+import { ServiceEndings } from '../../../src/policy-service/service-endings.ts';
+import { serverEndings } from '../../../src/kms/health/tls-chain.ts';
+import { readDatabaseUrl } from '../../../src/policy-service/database/database-url.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { metricsText } from '../../../src/lib/metrics/metric.ts';
+import { leadOf } from '../../../src/lib/x509/ending.ts';
+import { authority, issuedBy } from '../../support/chain/authorities.ts';
+import { type TestCertificate, testKey } from '../../support/mini-ca.ts';
 
 const [HOUR, DAY, SOON, FAR] = [3_600, 86_400, 1_900_000_000, 4_102_444_800];
 

@@ -1,16 +1,16 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { type AppraisalPolicy, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { legacyAttestation } from '../../../src/attestation/ra-tls/legacy-evidence.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { TcbForecast } from '../../../src/kms/health/tcb-forecast.js';
-import { acceptanceOf } from '../../../src/verifier/collateral/collateral-source.js';
-import { earlyCollateral } from '../../../src/app/collateral-sources.js';
-import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
+import { type AppraisalPolicy, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { legacyAttestation } from '../../../src/attestation/ra-tls/legacy-evidence.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { TcbForecast } from '../../../src/kms/health/tcb-forecast.ts';
+import { acceptanceOf } from '../../../src/verifier/collateral/collateral-source.ts';
+import { earlyCollateral } from '../../../src/app/collateral-sources.ts';
+import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.ts';
 import {
   collateral,
   level,
@@ -21,10 +21,10 @@ import {
   quote,
   root,
   tcbInfo,
-} from '../../support/attestation/mini-platform.js';
-import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { pem } from '../../support/mini-ca.js';
+} from '../../support/attestation/mini-platform.ts';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { pem } from '../../support/mini-ca.ts';
 
 const DAY = 86_400;
 const dated = (day: string, more = {}): object => ({ ...level(more), tcbDate: `${day}T00:00:00Z` });

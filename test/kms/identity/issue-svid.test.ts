@@ -1,16 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { issueSvid } from '../../../src/kms/identity/issue-svid.js';
-import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import type { Release } from '../../../src/kms/release/release-log.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
-import { NOW } from '../../support/development-kms.js';
-import { app, rulesOf, tdx, verifierOf } from '../../support/kms/callers.js';
-import { keys } from '../../support/kms/root-keys.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { svidReportData } from '../../../src/lib/crypto/svid-report-data.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { issueSvid } from '../../../src/kms/identity/issue-svid.ts';
+import { TrustDomain } from '../../../src/kms/identity/trust-domain.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import type { Release } from '../../../src/kms/release/release-log.ts';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { app, rulesOf, tdx, verifierOf } from '../../support/kms/callers.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 it.each([
   [-100, -160],

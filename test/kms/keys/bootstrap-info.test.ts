@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { unverifiedAppInfo } from '../../../src/attestation/evidence/measurements.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { bootstrapResponse } from '../../../src/kms/handlers/bootstrap-response.js';
-import { encodePrpcJson } from '../../../src/http/prpc/encode-json.js';
-import { bootstrapInfoJson, parseBootstrapInfo } from '../../../src/kms/keys/bootstrap-info.js';
-import { vectorText } from '../../support/recorded-kms.js';
-import { hex, unhex } from '../../support/vectors.js';
+import { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { unverifiedAppInfo } from '../../../src/attestation/evidence/measurements.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { bootstrapResponse } from '../../../src/kms/handlers/bootstrap-response.ts';
+import { encodePrpcJson } from '../../../src/http/prpc/encode-json.ts';
+import { bootstrapInfoJson, parseBootstrapInfo } from '../../../src/kms/keys/bootstrap-info.ts';
+import { vectorText } from '../../support/recorded-kms.ts';
+import { hex, unhex } from '../../support/vectors.ts';
 
 describe('bootstrap-info.json', () => {
   const text = vectorText('kms/dir/bootstrap-info.json');

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
-import { EnvEncryptKeys } from '../../../src/kms/release/env-encrypt-key.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
-import { keys } from '../../support/kms/root-keys.js';
+import { proofKeyOf } from '../../../src/lib/crypto/key-proof.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.ts';
+import { EnvEncryptKeys } from '../../../src/kms/release/env-encrypt-key.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 const appId = Buffer.alloc(20, 0x11);
 const instanceId = Buffer.alloc(20, 0x33);

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { AppAuthorizer, CurrentEpochs } from '../../../src/kms/authorization/app-authorizer.js';
-import { assertRegistered, currentRootEpoch, Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
-import { keys as first } from '../../support/kms/root-keys.js';
-import { guardedPolicy, type Guards } from '../../../src/kms/epochs/release-policy.js';
-import { guardsOf } from '../../support/kms/guards.js';
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import type { AppAuthorizer, CurrentEpochs } from '../../../src/kms/authorization/app-authorizer.ts';
+import { assertRegistered, currentRootEpoch, Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
+import { keys as first } from '../../support/kms/root-keys.ts';
+import { guardedPolicy, type Guards } from '../../../src/kms/epochs/release-policy.ts';
+import { guardsOf } from '../../support/kms/guards.ts';
 
 const second = {
   ...first,

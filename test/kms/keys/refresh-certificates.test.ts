@@ -2,10 +2,10 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
-import { refreshCertificates } from '../../../src/kms/keys/refresh-certificates.js';
-import { keyDirectory } from '../../support/key-directory.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.ts';
+import { refreshCertificates } from '../../../src/kms/keys/refresh-certificates.ts';
+import { keyDirectory } from '../../support/key-directory.ts';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
 import { randomBytes } from 'node:crypto';
 
 const MADE_AT = 1_700_000_000;

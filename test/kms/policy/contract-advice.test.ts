@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { contractAdvice } from '../../../src/kms/policy/contract-advice.js';
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { contractAdvice } from '../../../src/kms/policy/contract-advice.ts';
 
 const info = { appId: 'ab', composeHash: 'c0', osImageHash: '05', deviceId: 'dd' } as BootInfo;
 const denied = (reason: string) => new PolicyError('NOT_REGISTERED', reason);

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { namingDevices } from '../../../src/kms/policy/device-refusals.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { namingDevices } from '../../../src/kms/policy/device-refusals.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
 
 const info = { deviceId: 'dd'.repeat(32) } as BootInfo;
 const ADVICE = `: verify and allow the device ${info.deviceId} [DEVICE_NOT_LISTED device_id=${info.deviceId}]`;

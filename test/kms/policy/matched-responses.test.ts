@@ -3,8 +3,8 @@ import { type AddressInfo, createServer } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
-import { HttpClient } from '../../../src/http/client/client.js';
-import { matchedResponses } from '../../../src/kms/policy/matched-responses.js';
+import { HttpClient } from '../../../src/http/client/client.ts';
+import { matchedResponses } from '../../../src/kms/policy/matched-responses.ts';
 
 /** A server that closes no connection. A response that it sends `twice` comes again when the next request has arrived. */
 async function serving() {

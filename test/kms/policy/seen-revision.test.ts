@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { contentHash, readRevision, revisionOf, writeRevision } from '../../../src/kms/authorization/revision.js';
-import { SeenRevision } from '../../../src/kms/policy/seen-revision.js';
-import { PolicyWentBack } from '../../../src/lib/errors/policy-error.js';
-import { SILENT } from '../../../src/lib/log/log.js';
+import { contentHash, readRevision, revisionOf, writeRevision } from '../../../src/kms/authorization/revision.ts';
+import { SeenRevision } from '../../../src/kms/policy/seen-revision.ts';
+import { PolicyWentBack } from '../../../src/lib/errors/policy-error.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
 
 const at = (number: number, content = 'aa') => ({ number, hash: content.repeat(32) });
 

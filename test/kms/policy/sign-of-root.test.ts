@@ -1,15 +1,15 @@
 // `test/onboard/first-root.test.ts` has the same decision in a running KMS.
 import { afterAll, expect, it } from 'vitest';
-import { FilePolicy } from '../../../src/kms/policy/file/file-policy.js';
-import { POLICY_FORMAT } from '../../../src/kms/policy/file/policy-format.js';
-import type { SignOfRoot } from '../../../src/kms/policy/sign-of-root.js';
-import { FILE_CALLS } from '../../../src/kms/policy/webhook/webhook-calls.js';
-import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { assertNoRootYet } from '../../../src/onboard/first-root.js';
-import { MACHINE } from '../../support/chain/machines.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { FilePolicy } from '../../../src/kms/policy/file/file-policy.ts';
+import { POLICY_FORMAT } from '../../../src/kms/policy/file/policy-format.ts';
+import type { SignOfRoot } from '../../../src/kms/policy/sign-of-root.ts';
+import { FILE_CALLS } from '../../../src/kms/policy/webhook/webhook-calls.ts';
+import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { assertNoRootYet } from '../../../src/onboard/first-root.ts';
+import { MACHINE } from '../../support/chain/machines.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const server = await startFakeServer();
 afterAll(() => server.close());

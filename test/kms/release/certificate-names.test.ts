@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { ReservedNames } from '../../../src/kms/release/certificate-names.js';
+import { ReservedNames } from '../../../src/kms/release/certificate-names.ts';
 
 const OWN = ['kms.example.com', 'localhost', 'xn--kms-dma.example', '10.0.0.5', '2001:db8::5'];
 const reserved = new ReservedNames(['', ...OWN]);

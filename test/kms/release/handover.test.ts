@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { Handover } from '../../../src/kms/release/handover.js';
-import type { HandoverMode } from '../../../src/kms/config/unsafe-settings.js';
+import { Handover } from '../../../src/kms/release/handover.ts';
+import type { HandoverMode } from '../../../src/kms/config/unsafe-settings.ts';
 
 it.each<[mode: HandoverMode, isPublic: boolean, listener: 'rpc' | 'admin', refusal: string | null]>([
   ['insecure-always', true, 'rpc', null],

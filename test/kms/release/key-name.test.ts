@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { keyNameBytes } from '../../../src/kms/release/release-named-key.js';
+import { keyNameBytes } from '../../../src/kms/release/release-named-key.ts';
 
 describe('a key name', () => {
   it.each(['a', 'my-api-key', 'wallet/ethereum', ' ', 'ключ', '🔑', 'x'.repeat(256), 'é'.repeat(128)])(

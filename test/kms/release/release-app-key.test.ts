@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { releaseAppKey, type ReleasedAppKeys } from '../../../src/kms/release/release-app-key.js';
-import type { Release } from '../../../src/kms/release/release-log.js';
-import { IMAGE, testApp } from '../../support/development-kms.js';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { releaseAppKey, type ReleasedAppKeys } from '../../../src/kms/release/release-app-key.ts';
+import type { Release } from '../../../src/kms/release/release-log.ts';
+import { IMAGE, testApp } from '../../support/development-kms.ts';
 import {
   app,
   bootOf,
@@ -20,8 +20,8 @@ import {
   tdx,
   verified,
   selfOn,
-} from '../../support/kms/callers.js';
-import { keys } from '../../support/kms/root-keys.js';
+} from '../../support/kms/callers.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 const kms = tdx({}, testApp('kms'));
 const keyring = new Keyring([keys], 0);

@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { CurrentEpochs, WantedEpochs } from '../../../src/kms/authorization/app-authorizer.js';
-import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { Handover } from '../../../src/kms/release/handover.js';
-import { Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.js';
-import { releaseKmsKeys } from '../../../src/kms/release/release-kms-keys.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
-import { rulesOf, tdx, verified } from '../../support/kms/callers.js';
-import { hashOf, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import type { CurrentEpochs, WantedEpochs } from '../../../src/kms/authorization/app-authorizer.ts';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { Handover } from '../../../src/kms/release/handover.ts';
+import { Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.ts';
+import { releaseKmsKeys } from '../../../src/kms/release/release-kms-keys.ts';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.ts';
+import { rulesOf, tdx, verified } from '../../support/kms/callers.ts';
+import { hashOf, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.ts';
 
 const replica = await verified(tdx());
 

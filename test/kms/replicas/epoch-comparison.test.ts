@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest';
-import { EpochComparison } from '../../../src/kms/replicas/epoch-comparison.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { peerWithMeta } from '../../support/kms/peer-with-meta.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { hashOf, registryOf, rootOf, servedOf } from '../../support/kms/held-roots.js';
+import { EpochComparison } from '../../../src/kms/replicas/epoch-comparison.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { peerWithMeta } from '../../support/kms/peer-with-meta.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { hashOf, registryOf, rootOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const STAY = { oldestRootEpoch: 0 };
 

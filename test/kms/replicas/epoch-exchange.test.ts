@@ -1,17 +1,17 @@
 import { randomBytes } from 'node:crypto';
 import * as fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { isAhead } from '../../../src/kms/epochs/rollbacks.js';
-import { readSentRecord, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
-import type { Peer } from '../../../src/kms/replicas/peer.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { isAhead } from '../../../src/kms/epochs/rollbacks.ts';
+import { readSentRecord, writeSentRecord } from '../../../src/kms/epochs/served-record.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.ts';
+import type { Peer } from '../../../src/kms/replicas/peer.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 const idOf = (app: number) => app.toString(16).padStart(40, '0');
 const raised = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, app) => [idOf(app), 1]));

@@ -1,15 +1,15 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { generateAgeKey } from '../../../src/kms/backup/age.js';
-import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
-import { readState } from '../../../src/kms/backup/backup-state.js';
-import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { completedConfig, NAMED_ROOTS } from '../../support/kms/completed-config.js';
-import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
-import { differingSettings, settingsDigest } from '../../../src/kms/replicas/settings-digest.js';
-import { sharedSettings } from '../../../src/kms/replicas/shared-settings.js';
-import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
-import { authority, pem } from '../../support/chain/authorities.js';
+import { generateAgeKey } from '../../../src/kms/backup/age.ts';
+import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.ts';
+import { readState } from '../../../src/kms/backup/backup-state.ts';
+import { sealBackup } from '../../../src/kms/backup/seal.ts';
+import { completedConfig, NAMED_ROOTS } from '../../support/kms/completed-config.ts';
+import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.ts';
+import { differingSettings, settingsDigest } from '../../../src/kms/replicas/settings-digest.ts';
+import { sharedSettings } from '../../../src/kms/replicas/shared-settings.ts';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.ts';
+import { authority, pem } from '../../support/chain/authorities.ts';
 
 const of = (core: object) => sharedSettings(completedConfig({ core }, 'kms.toml'));
 const between = (one: object, other: object) => differingSettings(of(one), settingsDigest(of(other)));

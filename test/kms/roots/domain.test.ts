@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { checkDomain } from '../../../src/kms/roots/domain.js';
+import { checkDomain } from '../../../src/kms/roots/domain.ts';
 
 describe('the domain of a KMS', () => {
   it.each([

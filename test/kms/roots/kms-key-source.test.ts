@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { createKmsKeySource } from '../../../src/kms/roots/kms-key-source.js';
-import { clock, machineOf, testApp } from '../../support/development-kms.js';
-import { startTestKms } from '../../support/test-kms.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { createKmsKeySource } from '../../../src/kms/roots/kms-key-source.ts';
+import { clock, machineOf, testApp } from '../../support/development-kms.ts';
+import { startTestKms } from '../../support/test-kms.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const machine = machineOf(testApp('kms'));
 const verifier = createAttestationVerifier({

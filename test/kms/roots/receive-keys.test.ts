@@ -1,15 +1,15 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
-import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
-import type { KeySource } from '../../../src/kms/roots/key-source.js';
-import { receiveRootKeys } from '../../../src/kms/roots/receive-keys.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { NOW } from '../../support/development-kms.js';
-import { outcomeOf, rulesOf, tdx, verified } from '../../support/kms/callers.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.ts';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.ts';
+import type { KeySource } from '../../../src/kms/roots/key-source.ts';
+import { receiveRootKeys } from '../../../src/kms/roots/receive-keys.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { NOW } from '../../support/development-kms.ts';
+import { outcomeOf, rulesOf, tdx, verified } from '../../support/kms/callers.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const newRoot = () => generateRootKeys(randomBytes, NOW);
 const [first, second, rival] = [newRoot(), newRoot(), newRoot()];

@@ -2,11 +2,11 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import type { AuthorizerInfo, EpochSource } from '../../../src/kms/authorization/app-authorizer.js';
-import { applicationReport } from '../../../src/kms/rotation/application-report.js';
-import { type KeyHistory, NO_HISTORY } from '../../../src/kms/rotation/key-history.js';
-import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';
-import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.js';
+import type { AuthorizerInfo, EpochSource } from '../../../src/kms/authorization/app-authorizer.ts';
+import { applicationReport } from '../../../src/kms/rotation/application-report.ts';
+import { type KeyHistory, NO_HISTORY } from '../../../src/kms/rotation/key-history.ts';
+import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.ts';
+import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.ts';
 
 const GATEWAY = 'ab'.repeat(20);
 const GUEST = { isPinned: false, newestRoot: 0, hasBooted: true };

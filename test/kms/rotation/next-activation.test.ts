@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
-import { NextActivation } from '../../../src/kms/rotation/next-activation.js';
-import { holding, registryOf } from '../../support/kms/held-roots.js';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.ts';
+import { NextActivation } from '../../../src/kms/rotation/next-activation.ts';
+import { holding, registryOf } from '../../support/kms/held-roots.ts';
 
 async function preparing(held: string) {
   const kms = await holding(held);

@@ -1,15 +1,15 @@
 import { describe, expect, it, vi } from 'vitest';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
-import { guardsOf } from '../../support/kms/guards.js';
-import type { RollbackRecord } from '../../../src/kms/rotation/confirm-rollback.js';
-import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
-import { NextActivation } from '../../../src/kms/rotation/next-activation.js';
-import { RootRotation } from '../../../src/kms/rotation/root-rotation.js';
-import { storedRoot } from '../../../src/kms/keys/stored-roots.js';
-import type { KeySource } from '../../../src/kms/roots/key-source.js';
-import { rulesOf, tdx, verified } from '../../support/kms/callers.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.ts';
+import { guardsOf } from '../../support/kms/guards.ts';
+import type { RollbackRecord } from '../../../src/kms/rotation/confirm-rollback.ts';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.ts';
+import { NextActivation } from '../../../src/kms/rotation/next-activation.ts';
+import { RootRotation } from '../../../src/kms/rotation/root-rotation.ts';
+import { storedRoot } from '../../../src/kms/keys/stored-roots.ts';
+import type { KeySource } from '../../../src/kms/roots/key-source.ts';
+import { rulesOf, tdx, verified } from '../../support/kms/callers.ts';
 import {
   AS_SERVICE,
   asChain,
@@ -20,7 +20,7 @@ import {
   registryOf,
   rootOf,
   rootsOf,
-} from '../../support/kms/held-roots.js';
+} from '../../support/kms/held-roots.ts';
 
 /** Roots are written as in `holding`. */
 interface Situation {

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
-import type { AppRecord } from '../../../src/kms/keys/stored-epochs.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { appEpochReport } from '../../../src/kms/rotation/rotation-report.js';
-import { guardsOf } from '../../support/kms/guards.js';
-import { rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.ts';
+import type { AppRecord } from '../../../src/kms/keys/stored-epochs.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { appEpochReport } from '../../../src/kms/rotation/rotation-report.ts';
+import { guardsOf } from '../../support/kms/guards.ts';
+import { rootsOf, servedOf } from '../../support/kms/held-roots.ts';
 
 it('the first report shows a version that a peer blocks only when it is asked', async () => {
   const lookUp = async () => ({ appEpoch: 1, leakedAppEpoch: 0 });

@@ -3,12 +3,12 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { createAgentEvidence } from '../../../src/kms/self/agent-evidence.js';
-import { createAgentCall } from '../../../src/kms/self/agent-http.js';
-import { machineOf, testApp } from '../../support/development-kms.js';
-import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { createAgentEvidence } from '../../../src/kms/self/agent-evidence.ts';
+import { createAgentCall } from '../../../src/kms/self/agent-http.ts';
+import { machineOf, testApp } from '../../support/development-kms.ts';
+import { type FakeServer, startFakeServer } from '../../support/http-fake.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const machine = machineOf(testApp('kms'));
 const reportData = Uint8Array.from({ length: 64 }, (_, i) => i);

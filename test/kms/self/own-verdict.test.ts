@@ -1,14 +1,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { machineOf, NOW, SEED } from '../../support/development-kms.js';
-import { app, outcomeOf, snp, tcb, verified, verifierOf } from '../../support/kms/callers.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { OwnVerdict } from '../../../src/kms/self/own-verdict.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { machineOf, NOW, SEED } from '../../support/development-kms.ts';
+import { app, outcomeOf, snp, tcb, verified, verifierOf } from '../../support/kms/callers.ts';
 
 const MAX_AGE = 600;
 const DAY = 86_400;

@@ -1,19 +1,19 @@
 import { describe, expect, it, vi } from 'vitest';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
-import type { OwnEvidence } from '../../../src/kms/self/own-evidence.js';
-import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
-import { backupsOnly, createSelfAuthorization } from '../../../src/kms/self/self-authorization.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
-import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
-import { clock, machineOf, testApp } from '../../support/development-kms.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { DEFAULT_GATES } from '../../support/kms/gates.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.ts';
+import type { OwnEvidence } from '../../../src/kms/self/own-evidence.ts';
+import { OwnVerdict } from '../../../src/kms/self/own-verdict.ts';
+import { backupsOnly, createSelfAuthorization } from '../../../src/kms/self/self-authorization.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.ts';
+import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.ts';
+import { clock, machineOf, testApp } from '../../support/development-kms.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import { DEFAULT_GATES } from '../../support/kms/gates.ts';
 
 const machine = machineOf(testApp('kms'));
 const verifier = createAttestationVerifier({

@@ -1,10 +1,10 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { watchServingKms } from '../../../src/kms/status/checks.js';
-import { Readiness } from '../../../src/kms/health/readiness.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRootCa } from '../../../src/lib/x509/profiles.js';
-import { intelEnding } from '../../../src/verifier/collateral/published-endings.js';
-import { keys } from '../../support/kms/root-keys.js';
+import { watchServingKms } from '../../../src/kms/status/checks.ts';
+import { Readiness } from '../../../src/kms/health/readiness.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRootCa } from '../../../src/lib/x509/profiles.ts';
+import { intelEnding } from '../../../src/verifier/collateral/published-endings.ts';
+import { keys } from '../../support/kms/root-keys.ts';
 
 const [DAY, MIB] = [86_400, 1024 * 1024];
 const earlierCert = keys.rootCa.certificatePem;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { admit } from '../../../src/kms/admission/admit.js';
-import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
-import { explainRefusal, type Refusal } from '../../../src/kms/status/explain-refusal.js';
-import { IMAGE } from '../../support/development-kms.js';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import { admit } from '../../../src/kms/admission/admit.ts';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.ts';
+import { explainRefusal, type Refusal } from '../../../src/kms/status/explain-refusal.ts';
+import { IMAGE } from '../../support/development-kms.ts';
 import {
   debugNitro,
   type Machine,
@@ -15,7 +15,7 @@ import {
   tcb,
   tdx,
   verified,
-} from '../../support/kms/callers.js';
+} from '../../support/kms/callers.ts';
 
 type Advise = AppAuthorizer['advise'];
 const CHANGE = { place: 'apps', text: 'entry' };

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { RefusalList } from '../../../src/kms/status/refusal-list.js';
-import type { Refusal } from '../../../src/kms/status/explain-refusal.js';
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { RefusalList } from '../../../src/kms/status/refusal-list.ts';
+import type { Refusal } from '../../../src/kms/status/explain-refusal.ts';
 
 const info: BootInfo = {
   teeVariant: 'dstack-tdx',

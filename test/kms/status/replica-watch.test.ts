@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
-import { ReplicaWatch } from '../../../src/kms/status/replica-watch.js';
-import { settingsDigest } from '../../../src/kms/replicas/settings-digest.js';
-import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { peerWithMeta } from '../../support/kms/peer-with-meta.js';
-import { SILENT } from '../../../src/lib/log/log.js';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.ts';
+import { ReplicaWatch } from '../../../src/kms/status/replica-watch.ts';
+import { settingsDigest } from '../../../src/kms/replicas/settings-digest.ts';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { peerWithMeta } from '../../support/kms/peer-with-meta.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
 
 const root = generateRootKeys(randomBytes, 1e9);
 const [OWN, OTHER] = [hex(root.k256.publicKey), '02'.repeat(33)];

@@ -3,14 +3,14 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, stat
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { allRoots, storedRoot } from '../../../src/kms/keys/stored-roots.js';
-import type { KeyStore, StoredRoot } from '../../../src/kms/keys/key-store.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
-import { createKeyringStore } from '../../../src/kms/store/keyring-store.js';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { allRoots, storedRoot } from '../../../src/kms/keys/stored-roots.ts';
+import type { KeyStore, StoredRoot } from '../../../src/kms/keys/key-store.ts';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.ts';
+import { createKeyringStore } from '../../../src/kms/store/keyring-store.ts';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const NOW = 1_800_000_000;
 const first = { ...generateRootKeys(randomBytes, NOW), attestation: Uint8Array.of(1) };

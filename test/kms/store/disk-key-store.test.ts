@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import type { StoredKeySet } from '../../../src/kms/keys/key-store.js';
-import { keyDirectory } from '../../support/key-directory.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { sampleOf } from '../../support/sample.js';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import type { StoredKeySet } from '../../../src/kms/keys/key-store.ts';
+import { keyDirectory } from '../../support/key-directory.ts';
+import { refusedWith } from '../../support/refused-with.ts';
+import { sampleOf } from '../../support/sample.ts';
 
 const keySet = (mark: string): StoredKeySet => ({
   tmpCaKey: `tmp key ${mark}`,

@@ -3,13 +3,13 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, s
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
-import { createKeyringStore } from '../../../src/kms/store/keyring-store.js';
-import type { KeyDirectories } from '../../../src/kms/store/tls-files.js';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.ts';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.ts';
+import { createKeyringStore } from '../../../src/kms/store/keyring-store.ts';
+import type { KeyDirectories } from '../../../src/kms/store/tls-files.ts';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const now = 1_800_000_000;
 const random = (length: number): Uint8Array => Uint8Array.from(randomBytes(length));

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 it('a store in memory has no keys at first, and takes them once', async () => {
   const now = 1_800_000_000;

@@ -2,15 +2,15 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
-import { DurableFiles } from '../../../src/lib/files/durable-files.js';
+import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.ts';
+import { DurableFiles } from '../../../src/lib/files/durable-files.ts';
 import {
   adoptServedRecord,
   readServedRecord,
   type ServedLocations,
   servedRecordStore,
-} from '../../../src/kms/store/served-epochs-file.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../../src/kms/store/served-epochs-file.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const ROOTS = { hashAt: (epoch: number) => String(epoch).repeat(64) };
 const idOf = (number: number): string => number.toString(16).padStart(40, '0');

@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { lockBySocket } from '../../../src/kms/store/socket-lock.js';
+import { lockBySocket } from '../../../src/kms/store/socket-lock.ts';
 
 it('has one holder at a time, and does not outlive a killed one', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'lock-'));

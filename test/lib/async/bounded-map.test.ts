@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { BoundedMap } from '../../../src/lib/async/bounded-map.js';
+import { BoundedMap } from '../../../src/lib/async/bounded-map.ts';
 
 interface Named {
   readonly key: string;

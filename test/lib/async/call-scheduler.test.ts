@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
-import { CallScheduler } from '../../../src/lib/async/call-scheduler.js';
+import { CallScheduler } from '../../../src/lib/async/call-scheduler.ts';
 
 /** Every look at the clock takes as long as calls may begin at once, so that the second of a turn has to wait. */
 function slow(waiting = 200): CallScheduler {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import * as fc from 'fast-check';
-import { FairLanes, NestedLanes } from '../../../src/lib/async/fair-lanes.js';
+import { FairLanes, NestedLanes } from '../../../src/lib/async/fair-lanes.ts';
 
 function filled(items: readonly string[]): FairLanes<string> {
   const lanes = new FairLanes<string>();

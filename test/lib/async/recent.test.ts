@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { Recent } from '../../../src/lib/async/recent.js';
+import { Recent } from '../../../src/lib/async/recent.ts';
 
 function setUp() {
   const state = { now: 0, generation: 0, made: 0, fails: false };

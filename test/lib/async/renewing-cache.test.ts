@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { RenewingCache } from '../../../src/lib/async/renewing-cache.js';
+import { RenewingCache } from '../../../src/lib/async/renewing-cache.ts';
 
 interface Ticket {
   readonly endsAt: number;

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { senderTurns } from '../../../src/lib/async/sender-turns.js';
+import { senderTurns } from '../../../src/lib/async/sender-turns.ts';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'setImmediate'] }));
 afterEach(() => void vi.useRealTimers());

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { TickQueue } from '../../../src/lib/async/tick-queue.js';
+import { TickQueue } from '../../../src/lib/async/tick-queue.ts';
 
 test('tasks are done in order, one a turn of the event loop, and the loop may rest between bursts', async () => {
   const turns = new TickQueue();

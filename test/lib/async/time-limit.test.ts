@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, vi } from 'vitest';
-import { withTimeLimit } from '../../../src/lib/async/time-limit.js';
+import { withTimeLimit } from '../../../src/lib/async/time-limit.ts';
 
 it('settles as the work does, and then never calls the fallback', async () => {
   const late = vi.fn<() => string>();

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { loadConfigFile, parseConfig } from '../../../src/lib/config/load-file.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { loadConfigFile, parseConfig } from '../../../src/lib/config/load-file.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'config-'));
 

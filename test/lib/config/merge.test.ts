@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { mergeDocuments } from '../../../src/lib/config/merge.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { mergeDocuments } from '../../../src/lib/config/merge.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const DEEP = `${'{"a":'.repeat(9)}{}${'}'.repeat(9)}`;
 

@@ -1,5 +1,5 @@
 import { expect, expectTypeOf, it } from 'vitest';
-import { camelCased } from '../../../src/lib/config/values.js';
+import { camelCased } from '../../../src/lib/config/values.ts';
 
 it('renames the keys of a table as its type says, and leaves those of nested tables', () => {
   const names: string[] = ['a'];

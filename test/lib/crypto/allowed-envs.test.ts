@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { allowedEntries, checkNames, checkValues } from '../../../src/lib/crypto/sealed-env/allowed-envs.js';
-import { parseValueRule } from '../../../src/lib/crypto/sealed-env/value-rule.js';
+import { allowedEntries, checkNames, checkValues } from '../../../src/lib/crypto/sealed-env/allowed-envs.ts';
+import { parseValueRule } from '../../../src/lib/crypto/sealed-env/value-rule.ts';
 
 const check = (entries: unknown[], values: Record<string, string>) => (): void => {
   for (const one of [checkNames, checkValues]) one(new Map(Object.entries(values)), allowedEntries(entries));

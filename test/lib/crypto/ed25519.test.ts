@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { describe, expect, it } from 'vitest';
-import { ed25519Key, verifyEd25519 } from '../../../src/lib/crypto/ed25519.js';
-import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
+import { ed25519Key, verifyEd25519 } from '../../../src/lib/crypto/ed25519.ts';
+import { KeyMaterialError } from '../../../src/lib/crypto/key-error.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
 
 // Path "vms" of the simulator's app key (notes/guest-agent.md section 17, notes/sdk-contract.md section 12.2).
 const SEED = hex('1091a4d6721f6a719ca57320e4975f7e237649131111ee1c5032f661dc1cfef2');

@@ -1,8 +1,8 @@
 import { createHmac } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { hkdfChildrenOf, hkdfSha256 } from '../../../src/lib/crypto/hkdf.js';
-import { ascii, fill, toHex } from '../../support/bytes.js';
-import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.js';
+import { hkdfChildrenOf, hkdfSha256 } from '../../../src/lib/crypto/hkdf.ts';
+import { ascii, fill, toHex } from '../../support/bytes.ts';
+import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.ts';
 
 describe('hkdfSha256', () => {
   it.each([

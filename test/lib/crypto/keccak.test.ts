@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
-import { keccak256 } from '../../../src/lib/crypto/keccak.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
+import { keccak256 } from '../../../src/lib/crypto/keccak.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
 
 const OF_NOTHING = 'c5d2460186f7233c927e7db2dcc703c0e500b653ca82273b7bfad8045d85a470';
 

@@ -1,13 +1,13 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
-import { P256Key, randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { encodePem } from '../../../src/lib/encoding/pem.js';
-import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { KMS } from '../../support/kms-vectors.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { KeyMaterialError } from '../../../src/lib/crypto/key-error.ts';
+import { P256Key, randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyFromPem, p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { encodePem } from '../../../src/lib/encoding/pem.ts';
+import { fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { KMS } from '../../support/kms-vectors.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const vector = (name: string): string =>
   readFileSync(new URL(`../../vectors/kms/dir/${name}`, import.meta.url), 'latin1');

@@ -1,6 +1,6 @@
 import { generateKeyPairSync, type KeyObject, randomBytes, sign } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { type EcdsaSignature, P256PublicKey } from '../../../src/lib/crypto/p256-public-key.js';
+import { type EcdsaSignature, P256PublicKey } from '../../../src/lib/crypto/p256-public-key.ts';
 
 const ORDER = Buffer.from('ffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551', 'hex');
 const FIELD = Buffer.from('ffffffff00000001000000000000000000000000ffffffffffffffffffffffff', 'hex');

@@ -1,11 +1,11 @@
 import { createPrivateKey, createPublicKey, generateKeyPairSync, randomBytes, sign, verify } from 'node:crypto';
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
-import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
-import { dhSecret, P256Key, p256ChildKey, randomP256Key, verifyP256 } from '../../../src/lib/crypto/p256.js';
-import { pointFromSpki } from '../../../src/lib/crypto/p256-encoding.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.js';
+import { KeyMaterialError } from '../../../src/lib/crypto/key-error.ts';
+import { dhSecret, P256Key, p256ChildKey, randomP256Key, verifyP256 } from '../../../src/lib/crypto/p256.ts';
+import { pointFromSpki } from '../../../src/lib/crypto/p256-encoding.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.ts';
 
 const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
 const bytes32 = (value: bigint): Uint8Array => hex(value.toString(16).padStart(64, '0'));

@@ -5,11 +5,11 @@ import {
   paddedReportData,
   rawReportData,
   taggedReportData,
-} from '../../../src/lib/crypto/report-data.js';
-import { isReportDataHash } from '../../../src/lib/crypto/report-data-hash.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { KMS } from '../../support/kms-vectors.js';
+} from '../../../src/lib/crypto/report-data.ts';
+import { isReportDataHash } from '../../../src/lib/crypto/report-data-hash.ts';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { KMS } from '../../support/kms-vectors.ts';
 
 // notes/attestation.md section 4, tag app-data, content "test content".
 const DIGESTS = {

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { privateSecp256k1 } from '../../../src/lib/crypto/secp256k1-choice.js';
-import { JAVASCRIPT_SECP256K1, type Secp256k1 } from '../../../src/lib/crypto/secp256k1-javascript.js';
-import { hex } from '../../support/bytes.js';
+import { privateSecp256k1 } from '../../../src/lib/crypto/secp256k1-choice.ts';
+import { JAVASCRIPT_SECP256K1, type Secp256k1 } from '../../../src/lib/crypto/secp256k1-javascript.ts';
+import { hex } from '../../support/bytes.ts';
 
 const ORDER = 0xfffffffffffffffffffffffffffffffebaaedce6af48a03bbfd25e8cd0364141n;
 const FIELD = 2n ** 256n - 2n ** 32n - 977n;

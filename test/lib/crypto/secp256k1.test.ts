@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
+import { KeyMaterialError } from '../../../src/lib/crypto/key-error.ts';
 import {
   isSecp256k1Scalar,
   recoverSecp256k1,
@@ -10,9 +10,9 @@ import {
   signSecp256k1,
   signSecp256k1Recoverable,
   verifySecp256k1,
-} from '../../../src/lib/crypto/secp256k1.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { KMS } from '../../support/kms-vectors.js';
+} from '../../../src/lib/crypto/secp256k1.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { KMS } from '../../support/kms-vectors.ts';
 
 const ORDER = 0xfffffffffffffffffffffffffffffffebaaedce6af48a03bbfd25e8cd0364141n;
 const bytes32 = (value: bigint): Uint8Array => hex(value.toString(16).padStart(64, '0'));

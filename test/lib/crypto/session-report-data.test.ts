@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { sessionReportData } from '../../../src/lib/crypto/session-report-data.js';
-import { thrownBy, toHex } from '../../support/bytes.js';
+import { sessionReportData } from '../../../src/lib/crypto/session-report-data.ts';
+import { thrownBy, toHex } from '../../support/bytes.ts';
 
 const exporter = new Uint8Array(32).fill(1);
 const spki = new Uint8Array(91).fill(2);

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
-import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
-import { recoverSecp256k1 } from '../../../src/lib/crypto/secp256k1.js';
+import { KeyMaterialError } from '../../../src/lib/crypto/key-error.ts';
+import { recoverSecp256k1 } from '../../../src/lib/crypto/secp256k1.ts';
 import {
   K256Key,
   messageDigest,
@@ -10,10 +10,10 @@ import {
   signMessage,
   signPurpose,
   timestamped,
-} from '../../../src/lib/crypto/sign-message.js';
-import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../../src/lib/crypto/sign-message.ts';
+import { fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const root = new K256Key(KMS.k256Scalar);
 const ENV_PUBLIC = hex('93cf259f68b24775d54290a8ea57cf93efc994d3ff28a7b8ba7a39e9f512302f');

@@ -1,8 +1,8 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { REPORT_DATA_TAG } from '../../../src/lib/crypto/report-data.js';
-import { SIGNED_MESSAGE_PREFIX } from '../../../src/lib/crypto/sign-message.js';
+import { REPORT_DATA_TAG } from '../../../src/lib/crypto/report-data.ts';
+import { SIGNED_MESSAGE_PREFIX } from '../../../src/lib/crypto/sign-message.ts';
 
 const root = join(import.meta.dirname, '../../..');
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');

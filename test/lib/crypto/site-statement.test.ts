@@ -1,16 +1,16 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { newChallenge } from '../../../src/attestation/verdict/challenge.js';
-import { CHALLENGE_MARK } from '../../../src/lib/crypto/report-data.js';
+import { newChallenge } from '../../../src/attestation/verdict/challenge.ts';
+import { CHALLENGE_MARK } from '../../../src/lib/crypto/report-data.ts';
 import {
   ChallengeTree,
   isSiteChallenge,
   rootOf,
   SITE_MARK,
   siteReportData,
-} from '../../../src/lib/crypto/site-statement.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
+} from '../../../src/lib/crypto/site-statement.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
 
 interface Vector {
   name: string;

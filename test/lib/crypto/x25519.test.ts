@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { x25519 } from '@noble/curves/ed25519.js';
 import { describe, expect, it } from 'vitest';
-import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
-import { x25519PublicKey } from '../../../src/lib/crypto/x25519.js';
-import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
+import { KeyMaterialError } from '../../../src/lib/crypto/key-error.ts';
+import { x25519PublicKey } from '../../../src/lib/crypto/x25519.ts';
+import { fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
 
 describe('x25519PublicKey', () => {
   it('has the public key of the specification, the secret being stored unclamped', () => {

@@ -1,8 +1,8 @@
 import { encode } from 'cborg';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { decodeCbor } from '../../../src/lib/encoding/cbor.js';
-import { hex } from '../../support/bytes.js';
+import { decodeCbor } from '../../../src/lib/encoding/cbor.ts';
+import { hex } from '../../support/bytes.ts';
 
 const malformed = expect.objectContaining({ name: 'CborError', code: 'CBOR_MALFORMED' });
 

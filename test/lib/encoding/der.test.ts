@@ -10,8 +10,8 @@ import {
   readTlv,
   TAG,
   unixTime,
-} from '../../../src/lib/encoding/der.js';
-import type { DerNode } from '../../../src/lib/encoding/der.js';
+} from '../../../src/lib/encoding/der.ts';
+import type { DerNode } from '../../../src/lib/encoding/der.ts';
 import {
   bitString,
   boolean,
@@ -25,8 +25,8 @@ import {
   time,
   tlv,
   utf8String,
-} from '../../../src/lib/encoding/der-write.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
+} from '../../../src/lib/encoding/der-write.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
 
 const refused = (run: () => unknown): void =>
   expect(thrownBy(run)).toMatchObject({ constructor: DerError, code: 'DER_MALFORMED' });

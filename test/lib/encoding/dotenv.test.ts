@@ -1,7 +1,7 @@
 import { parseEnv } from 'node:util';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { parseDotenv } from '../../../src/lib/encoding/dotenv.js';
+import { parseDotenv } from '../../../src/lib/encoding/dotenv.ts';
 
 const USUAL =
   '# keys\n\nexport A=1\nB = two words # note\nC="x # y\\nz"\nD=\'$HOME\\n\'\nE=\nPEM="a\n\nb=="\nF=`"\'`\nA=世界==';

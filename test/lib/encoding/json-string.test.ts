@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { closingQuote } from '../../../src/lib/encoding/json-string.js';
+import { closingQuote } from '../../../src/lib/encoding/json-string.ts';
 
 it('finds the end of any string, whatever follows it', async () => {
   const text = fc.string({ unit: fc.constantFrom('\\', '"', 'a', '\n') });

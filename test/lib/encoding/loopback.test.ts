@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { isLoopback, isLoopbackUrl } from '../../../src/lib/encoding/loopback.js';
+import { isLoopback, isLoopbackUrl } from '../../../src/lib/encoding/loopback.ts';
 
 it.each(['localhost', '127.0.0.1', '127.8.9.10', '::1'])('%s is loopback', (host) => {
   expect(isLoopback(host)).toBe(true);

@@ -1,9 +1,9 @@
 import { encode } from '@msgpack/msgpack';
 import { expect, it } from 'vitest';
-import { MsgpackReader } from '../../../src/lib/encoding/msgpack.js';
-import { MsgpackWriter } from '../../../src/lib/encoding/msgpack-write.js';
-import { fill, hex } from '../../support/bytes.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { MsgpackReader } from '../../../src/lib/encoding/msgpack.ts';
+import { MsgpackWriter } from '../../../src/lib/encoding/msgpack-write.ts';
+import { fill, hex } from '../../support/bytes.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const malformed = expect.objectContaining({ name: 'MsgpackError', code: 'MSGPACK_MALFORMED' });
 const lengths = [0, 1, 15, 16, 31, 32, 255, 256, 65_535, 65_536];

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { decodePem, encodePem, PemError } from '../../../src/lib/encoding/pem.js';
-import { fill, thrownBy } from '../../support/bytes.js';
+import { decodePem, encodePem, PemError } from '../../../src/lib/encoding/pem.ts';
+import { fill, thrownBy } from '../../support/bytes.ts';
 
 describe('decodePem', () => {
   it('keeps order, passes over other labels, and bounds the count', () => {

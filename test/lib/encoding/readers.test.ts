@@ -1,16 +1,16 @@
 import { homedir } from 'node:os';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { readEnum } from '../../../src/lib/encoding/enum.js';
-import { hex, readHex } from '../../../src/lib/encoding/hex.js';
-import { readHost } from '../../../src/lib/encoding/host.js';
-import { type DuplicateKey, readJson } from '../../../src/lib/encoding/json.js';
-import { unwrapResponse } from '../../../src/lib/encoding/saved-response.js';
-import { decodeExactText, decodeText } from '../../../src/lib/encoding/text.js';
-import { readTime } from '../../../src/lib/encoding/time.js';
-import { FormatError, tryRead } from '../../../src/lib/errors/format-error.js';
-import { readPath } from '../../../src/lib/files/path.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { readEnum } from '../../../src/lib/encoding/enum.ts';
+import { hex, readHex } from '../../../src/lib/encoding/hex.ts';
+import { readHost } from '../../../src/lib/encoding/host.ts';
+import { type DuplicateKey, readJson } from '../../../src/lib/encoding/json.ts';
+import { unwrapResponse } from '../../../src/lib/encoding/saved-response.ts';
+import { decodeExactText, decodeText } from '../../../src/lib/encoding/text.ts';
+import { readTime } from '../../../src/lib/encoding/time.ts';
+import { FormatError, tryRead } from '../../../src/lib/errors/format-error.ts';
+import { readPath } from '../../../src/lib/files/path.ts';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.ts';
 
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le');
 const savedForms = (text: string): Buffer[] => [Buffer.from(text), Buffer.from(`\ufeff${text}`)];

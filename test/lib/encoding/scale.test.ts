@@ -1,9 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { ScaleError, ScaleReader } from '../../../src/lib/encoding/scale.js';
-import { ScaleWriter } from '../../../src/lib/encoding/scale-write.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { hex, thrownBy, toHex } from '../../support/bytes.js';
+import { ScaleError, ScaleReader } from '../../../src/lib/encoding/scale.ts';
+import { ScaleWriter } from '../../../src/lib/encoding/scale-write.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { hex, thrownBy, toHex } from '../../support/bytes.ts';
 
 const refused = (run: () => unknown): void =>
   expect(thrownBy(run)).toMatchObject({ constructor: ScaleError, code: 'SCALE_MALFORMED' });

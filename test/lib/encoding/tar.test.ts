@@ -1,7 +1,7 @@
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { TarReader } from '../../../src/lib/encoding/tar.js';
-import { tarOf } from '../../support/tar.js';
+import { TarReader } from '../../../src/lib/encoding/tar.ts';
+import { tarOf } from '../../support/tar.ts';
 
 /** Made by GNU tar 1.34: `./a.txt`, the empty folder `./d` with `b` in it, and a file whose name has 120 letters. */
 const RECORDED = {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { parseXml } from '../../../src/lib/encoding/xml.js';
-import { canonicalXml } from '../../../src/lib/encoding/xml-canonical.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { parseXml } from '../../../src/lib/encoding/xml.ts';
+import { canonicalXml } from '../../../src/lib/encoding/xml-canonical.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const canonical = (text: string): string => canonicalXml(parseXml(Buffer.from(text)));
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { diagnosed, diagnosticsIn, FACTS } from '../../../src/lib/errors/diagnostic.js';
+import { diagnosed, diagnosticsIn, FACTS } from '../../../src/lib/errors/diagnostic.ts';
 
 it('writes the example of the specification', () => {
   expect(diagnosed('nothing', 'ROOT_WENT_BACK', { root_epoch: 0 })).toBe('nothing [ROOT_WENT_BACK root_epoch=0]');

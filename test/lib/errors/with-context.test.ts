@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { DerError } from '../../../src/lib/encoding/der.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { withContext } from '../../../src/lib/errors/with-context.js';
+import { DerError } from '../../../src/lib/encoding/der.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { KmsClientError } from '../../../src/lib/errors/kms-client-error.ts';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
+import { withContext } from '../../../src/lib/errors/with-context.ts';
 
 describe('withContext', () => {
   it('keeps class and code and reads outermost first', () => {

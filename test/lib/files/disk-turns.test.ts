@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { DiskStalled, DiskTurns } from '../../../src/lib/files/disk-turns.js';
+import { DiskStalled, DiskTurns } from '../../../src/lib/files/disk-turns.ts';
 
 it('runs one piece of work at a time, and passes on results and errors', async () => {
   const disk = DiskTurns.of('/cache');

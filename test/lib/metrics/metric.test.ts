@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { Counter } from '../../../src/lib/metrics/counter.js';
-import { DurationSummary } from '../../../src/lib/metrics/duration-summary.js';
-import { gauge, metricsText } from '../../../src/lib/metrics/metric.js';
+import { Counter } from '../../../src/lib/metrics/counter.ts';
+import { DurationSummary } from '../../../src/lib/metrics/duration-summary.ts';
+import { gauge, metricsText } from '../../../src/lib/metrics/metric.ts';
 
 it('metrics are written in the text format of Prometheus', () => {
   const calls = new Counter('calls_total', 'Calls.');

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { dstackExtensions, NO_DSTACK_EXTENSIONS } from '../../../src/lib/x509/dstack-extensions.js';
-import { DSTACK_OID } from '../../../src/lib/x509/oids.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
+import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { dstackExtensions, NO_DSTACK_EXTENSIONS } from '../../../src/lib/x509/dstack-extensions.ts';
+import { DSTACK_OID } from '../../../src/lib/x509/oids.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
 
 const vector = (name: string): Buffer => readFileSync(new URL(`../../vectors/kms/epochs/${name}`, import.meta.url));
 

@@ -1,11 +1,11 @@
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { buildCertificate, buildCrl } from '../../../src/lib/x509/build.js';
-import { parseCrl, serialKey } from '../../../src/lib/x509/crl.js';
-import { ipAddressBytes } from '../../../src/lib/x509/ip-address.js';
-import { distinguishedName, subjectNameDer } from '../../../src/lib/x509/name.js';
-import { NAME_OID } from '../../../src/lib/x509/oids.js';
-import { ecdsaSigner } from '../../support/x509/ecdsa-signer.js';
+import { buildCertificate, buildCrl } from '../../../src/lib/x509/build.ts';
+import { parseCrl, serialKey } from '../../../src/lib/x509/crl.ts';
+import { ipAddressBytes } from '../../../src/lib/x509/ip-address.ts';
+import { distinguishedName, subjectNameDer } from '../../../src/lib/x509/name.ts';
+import { NAME_OID } from '../../../src/lib/x509/oids.ts';
+import { ecdsaSigner } from '../../support/x509/ecdsa-signer.ts';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -15,8 +15,8 @@ import {
   keyUsage,
   subjectAltName,
   subjectKeyIdentifier,
-} from '../../../src/lib/x509/standard-extensions.js';
-import { fill, hex, toHex } from '../../support/bytes.js';
+} from '../../../src/lib/x509/standard-extensions.ts';
+import { fill, hex, toHex } from '../../support/bytes.ts';
 
 describe('buildCertificate', () => {
   it.each(['P-256', 'P-384'])('makes certificates the platform reads and verifies, on %s', (namedCurve) => {

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
 import {
   contextConstructed,
   contextPrimitive,
@@ -10,24 +10,24 @@ import {
   octetString,
   oid,
   sequence,
-} from '../../../src/lib/encoding/der-write.js';
-import { children, readDer, TAG } from '../../../src/lib/encoding/der.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { buildCertificate } from '../../../src/lib/x509/build.js';
-import type { CertificateToBuild } from '../../../src/lib/x509/build.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
-import { subjectNameDer } from '../../../src/lib/x509/name.js';
-import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
-import { basicConstraints, keyUsage } from '../../../src/lib/x509/standard-extensions.js';
-import { issuerCertificateUrl } from '../../../src/lib/x509/aia-urls.js';
-import { readCertificateFile } from '../../../src/lib/x509/certificate-file.js';
-import { commonNameOf } from '../../../src/lib/x509/common-name.js';
-import { EXTENSION_OID, PKIX_OID } from '../../../src/lib/x509/oids.js';
-import { identityCa } from '../../../src/lib/x509/svid.js';
-import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { directoryText } from '../../support/x509/recorded-kms.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../../src/lib/encoding/der-write.ts';
+import { children, readDer, TAG } from '../../../src/lib/encoding/der.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { buildCertificate } from '../../../src/lib/x509/build.ts';
+import type { CertificateToBuild } from '../../../src/lib/x509/build.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { issuerOf } from '../../../src/lib/x509/certificate-authority.ts';
+import { subjectNameDer } from '../../../src/lib/x509/name.ts';
+import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { basicConstraints, keyUsage } from '../../../src/lib/x509/standard-extensions.ts';
+import { issuerCertificateUrl } from '../../../src/lib/x509/aia-urls.ts';
+import { readCertificateFile } from '../../../src/lib/x509/certificate-file.ts';
+import { commonNameOf } from '../../../src/lib/x509/common-name.ts';
+import { EXTENSION_OID, PKIX_OID } from '../../../src/lib/x509/oids.ts';
+import { identityCa } from '../../../src/lib/x509/svid.ts';
+import { fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { directoryText } from '../../support/x509/recorded-kms.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const key = new P256Key(fill(32, 8));
 const name = subjectNameDer({ organization: null, commonName: 'x' });

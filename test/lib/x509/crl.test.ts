@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { parseCrl, serialKey } from '../../../src/lib/x509/crl.js';
-import { children, readDer, TAG } from '../../../src/lib/encoding/der.js';
-import { time, tlv } from '../../../src/lib/encoding/der-write.js';
-import { vector } from '../../support/vectors.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { parseCrl, serialKey } from '../../../src/lib/x509/crl.ts';
+import { children, readDer, TAG } from '../../../src/lib/encoding/der.ts';
+import { time, tlv } from '../../../src/lib/encoding/der-write.ts';
+import { vector } from '../../support/vectors.ts';
 import {
   boolean,
   contextConstructed,
@@ -12,10 +12,10 @@ import {
   integer,
   oid,
   sequence,
-} from '../../support/der.js';
-import { crl, testKey } from '../../support/mini-ca.js';
-import type { CrlOptions } from '../../support/mini-ca.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../support/der.ts';
+import { crl, testKey } from '../../support/mini-ca.ts';
+import type { CrlOptions } from '../../support/mini-ca.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const issuer = { subject: 'ca', key: testKey('ca') };
 const uri = contextPrimitive(6, Buffer.from('http://crl.test/a'));

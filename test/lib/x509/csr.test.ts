@@ -1,14 +1,14 @@
 import { generateKeyPairSync } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { ScaleWriter } from '../../../src/lib/encoding/scale-write.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { decodeCsr, encodeCsrV2, signCsr } from '../../../src/lib/x509/csr.js';
-import type { CsrConfig } from '../../../src/lib/x509/csr.js';
-import { verifyCsr } from '../../../src/lib/x509/verify-csr.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { ScaleWriter } from '../../../src/lib/encoding/scale-write.ts';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
+import { decodeCsr, encodeCsrV2, signCsr } from '../../../src/lib/x509/csr.ts';
+import type { CsrConfig } from '../../../src/lib/x509/csr.ts';
+import { verifyCsr } from '../../../src/lib/x509/verify-csr.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const CONFIG: CsrConfig = {
   organization: null,

@@ -1,18 +1,18 @@
 import { describe, expect, it } from 'vitest';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { octetString, sequence } from '../../../src/lib/encoding/der-write.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { encodeAppInfo } from '../../../src/lib/x509/app-info-extension.js';
-import type { AppInfo } from '../../../src/lib/x509/app-info-extension.js';
-import { buildCertificate } from '../../../src/lib/x509/build.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
-import { dstackExtensions, readEvidence, readSpecialUsage } from '../../../src/lib/x509/dstack-extensions.js';
-import { nestedExtension } from '../../../src/lib/x509/standard-extensions.js';
-import type { ExtensionToWrite } from '../../../src/lib/x509/standard-extensions.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
-import { readAppId, readAppInfo } from '../../support/x509/app-extensions.js';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { octetString, sequence } from '../../../src/lib/encoding/der-write.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
+import { encodeAppInfo } from '../../../src/lib/x509/app-info-extension.ts';
+import type { AppInfo } from '../../../src/lib/x509/app-info-extension.ts';
+import { buildCertificate } from '../../../src/lib/x509/build.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import type { Certificate } from '../../../src/lib/x509/certificate.ts';
+import { issuerOf } from '../../../src/lib/x509/certificate-authority.ts';
+import { dstackExtensions, readEvidence, readSpecialUsage } from '../../../src/lib/x509/dstack-extensions.ts';
+import { nestedExtension } from '../../../src/lib/x509/standard-extensions.ts';
+import type { ExtensionToWrite } from '../../../src/lib/x509/standard-extensions.ts';
+import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.ts';
+import { readAppId, readAppInfo } from '../../support/x509/app-extensions.ts';
 
 const INFO: AppInfo = {
   appId: fill(20, 1),

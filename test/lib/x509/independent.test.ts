@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { p256ChildKey } from '../../../src/lib/crypto/p256.js';
-import { createDevelopmentNitroPki } from '../../../src/simulator/nitro/nitro-pki.js';
-import { createDevelopmentSnpPki, DEVELOPMENT_KDS } from '../../../src/simulator/snp/snp-pki.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { toHex } from '../../support/bytes.js';
+import { p256ChildKey } from '../../../src/lib/crypto/p256.ts';
+import { createDevelopmentNitroPki } from '../../../src/simulator/nitro/nitro-pki.ts';
+import { createDevelopmentSnpPki, DEVELOPMENT_KDS } from '../../../src/simulator/snp/snp-pki.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { toHex } from '../../support/bytes.ts';
 import {
   contentOf,
   extensions,
@@ -15,8 +15,8 @@ import {
   keyOf,
   type Statement,
   writtenLike,
-} from '../../support/x509/independent.js';
-import { appCaKey, appId, appKey, CREATED, issued, keys, NOW, seed } from '../../support/x509/issued-certificates.js';
+} from '../../support/x509/independent.ts';
+import { appCaKey, appId, appKey, CREATED, issued, keys, NOW, seed } from '../../support/x509/issued-certificates.ts';
 
 const { names, keyUsage, extendedKeyUsage, subjectKey, authorityKey, basicConstraints, excludedNames } = extensions;
 const { dstack, issuerAt, revocationList } = extensions;

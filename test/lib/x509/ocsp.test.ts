@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest';
-import { signStatus } from '../../../src/simulator/gpu/gpu-status.js';
-import { seededKey } from '../../../src/simulator/seeded-keys.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { verifyCertificateStatus } from '../../../src/lib/x509/ocsp.js';
-import { PKIX_OID } from '../../../src/lib/x509/oids.js';
-import { certify, intermediate, leaf, MADE_AT_MS, root } from '../../support/attestation/mini-nitro.js';
-import type { TestCertificate } from '../../support/mini-ca.js';
-import { delegated } from '../../support/x509/delegated-ocsp.js';
-import { contextConstructed, enumerated, oid, sequence } from '../../support/der.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { signStatus } from '../../../src/simulator/gpu/gpu-status.ts';
+import { seededKey } from '../../../src/simulator/seeded-keys.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { verifyCertificateStatus } from '../../../src/lib/x509/ocsp.ts';
+import { PKIX_OID } from '../../../src/lib/x509/oids.ts';
+import { certify, intermediate, leaf, MADE_AT_MS, root } from '../../support/attestation/mini-nitro.ts';
+import type { TestCertificate } from '../../support/mini-ca.ts';
+import { delegated } from '../../support/x509/delegated-ocsp.ts';
+import { contextConstructed, enumerated, oid, sequence } from '../../support/der.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const ISSUED = Math.floor(MADE_AT_MS / 1000) - 600;
 const about = ({ der }: TestCertificate) => ({

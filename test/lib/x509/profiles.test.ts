@@ -1,24 +1,24 @@
 import { X509Certificate } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { issuerOf, loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { readEvidence } from '../../../src/lib/x509/dstack-extensions.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueAppCa, issueAppLeaf, issueRaClient, issueRootCa, issueTempCa } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { ascii, fill, thrownBy, toHex } from '../../support/bytes.js';
-import { KMS } from '../../support/kms-vectors.js';
-import { appCaKey } from '../../support/x509/app-ca-key.js';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { issuerOf, loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import type { Certificate } from '../../../src/lib/x509/certificate.ts';
+import { readEvidence } from '../../../src/lib/x509/dstack-extensions.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueAppCa, issueAppLeaf, issueRaClient, issueRootCa, issueTempCa } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { ascii, fill, thrownBy, toHex } from '../../support/bytes.ts';
+import { KMS } from '../../support/kms-vectors.ts';
+import { appCaKey } from '../../support/x509/app-ca-key.ts';
 import {
   certificateOf,
   directoryCertificate,
   directoryKey,
   directoryText,
   validityOf,
-} from '../../support/x509/recorded-kms.js';
-import { readAppId } from '../../support/x509/app-extensions.js';
+} from '../../support/x509/recorded-kms.ts';
+import { readAppId } from '../../support/x509/app-extensions.ts';
 
 const VALIDITY = defaultValidity(1_700_000_000);
 const EVIDENCE = ascii('evidence');

@@ -1,13 +1,13 @@
 import { constants, createPublicKey, generateKeyPairSync, sign } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { snpRoot } from '../../../src/attestation/sev-snp/root.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { publicKeyOf } from '../../../src/lib/x509/path.js';
-import { isPssSha384, isSignedBy } from '../../../src/lib/x509/signature.js';
-import { certify, rsa } from '../../support/attestation/mini-amd.js';
-import { pssIdentifier } from '../../support/mini-ca.js';
-import { unhex } from '../../support/vectors.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { snpRoot } from '../../../src/attestation/sev-snp/root.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { publicKeyOf } from '../../../src/lib/x509/path.ts';
+import { isPssSha384, isSignedBy } from '../../../src/lib/x509/signature.ts';
+import { certify, rsa } from '../../support/attestation/mini-amd.ts';
+import { pssIdentifier } from '../../support/mini-ca.ts';
+import { unhex } from '../../support/vectors.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const root = certify('root', { key: rsa(), ca: true });
 const ark = parseCertificate(root.der);

@@ -1,12 +1,12 @@
 import { createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { importSpki } from '../../../src/lib/x509/public-key.js';
-import { P256PublicKey } from '../../../src/lib/crypto/p256-public-key.js';
-import { TAG } from '../../../src/lib/encoding/der.js';
-import { tlv } from '../../../src/lib/encoding/der-write.js';
-import { fill } from '../../support/bytes.js';
-import { bitString, integer, nothing, oid, sequence } from '../../support/der.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { importSpki } from '../../../src/lib/x509/public-key.ts';
+import { P256PublicKey } from '../../../src/lib/crypto/p256-public-key.ts';
+import { TAG } from '../../../src/lib/encoding/der.ts';
+import { tlv } from '../../../src/lib/encoding/der-write.ts';
+import { fill } from '../../support/bytes.ts';
+import { bitString, integer, nothing, oid, sequence } from '../../support/der.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const code = (expected: string) => expect.objectContaining({ name: 'VerificationError', code: expected });
 

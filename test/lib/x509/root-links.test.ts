@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
-import { issueAppCa } from '../../../src/lib/x509/profiles.js';
-import { followRootLinks, issueRootLinks, MAX_ROOT_LINKS } from '../../../src/lib/x509/root-links.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.ts';
+import { issueAppCa } from '../../../src/lib/x509/profiles.ts';
+import { followRootLinks, issueRootLinks, MAX_ROOT_LINKS } from '../../../src/lib/x509/root-links.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
 
 const NOW = 1_800_000_000;
 const validity = defaultValidity(NOW);

@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
 import {
   issueAppCa,
   issueAppLeaf,
@@ -15,10 +15,10 @@ import {
   issueRaClient,
   issueRootCa,
   issueTempCa,
-} from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { directoryKey, directoryText } from '../../support/x509/recorded-kms.js';
-import { requireProgram } from '../../support/require-program.js';
+} from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { directoryKey, directoryText } from '../../support/x509/recorded-kms.ts';
+import { requireProgram } from '../../support/require-program.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'strict-'));
 beforeEach((context) => requireProgram(context, 'openssl'));

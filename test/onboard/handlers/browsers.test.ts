@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
 
 interface BrowserRequest {
   readonly browser: string;

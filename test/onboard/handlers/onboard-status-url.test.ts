@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
-import { portOf } from '../../support/recorded-kms.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { clock, configOf, createWorkspace } from '../../support/development-kms.ts';
+import { portOf } from '../../support/recorded-kms.ts';
 
 let kms: KmsApp | null = null;
 afterEach(() => kms?.stop(500));

@@ -3,8 +3,8 @@ import {
   isDatabaseUrl,
   readDatabaseUrl,
   resolveDatabaseUrl,
-} from '../../../src/policy-service/database/database-url.js';
-import { FormatError, tryRead } from '../../../src/lib/errors/format-error.js';
+} from '../../../src/policy-service/database/database-url.ts';
+import { FormatError, tryRead } from '../../../src/lib/errors/format-error.ts';
 
 it.each([
   ['postgresql://db.example.com/policy', [['db.example.com', 5432, true]]],

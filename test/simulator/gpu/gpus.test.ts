@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
-import type { GpuOptions, LookedUpVerdict } from '../../../src/attestation/gpu/options.js';
-import { judgeGpus } from '../../../src/attestation/gpu/verify.js';
-import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.js';
-import { createDevelopmentGpus, type DevelopmentGpuOptions } from '../../../src/simulator/gpu/gpus.js';
+import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.ts';
+import type { GpuOptions, LookedUpVerdict } from '../../../src/attestation/gpu/options.ts';
+import { judgeGpus } from '../../../src/attestation/gpu/verify.ts';
+import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.ts';
+import { createDevelopmentGpus, type DevelopmentGpuOptions } from '../../../src/simulator/gpu/gpus.ts';
 
 const NOW = 1_800_000_000;
 const nonce = new Uint8Array(32).fill(7);

@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
-import { isDebugEnclave, verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
-import type { DevelopmentNitroOptions } from '../../../src/simulator/nitro/nitro-platform.js';
-import { vectorText } from '../../support/vectors.js';
-import { thrownBy } from '../../support/bytes.js';
-import { clock, imageHash, NOW, otherSeed, reportData, seed } from '../../support/simulator/development.js';
+import { parseNsmDocument } from '../../../src/attestation/nitro/document.ts';
+import { isDebugEnclave, verifyNsmDocument } from '../../../src/attestation/nitro/verify.ts';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.ts';
+import type { DevelopmentNitroOptions } from '../../../src/simulator/nitro/nitro-platform.ts';
+import { vectorText } from '../../support/vectors.ts';
+import { thrownBy } from '../../support/bytes.ts';
+import { clock, imageHash, NOW, otherSeed, reportData, seed } from '../../support/simulator/development.ts';
 
 const pcrs = developmentPcrs(imageHash);
 const options: DevelopmentNitroOptions = { seed, clock, pcrs, appId: new Uint8Array(20).fill(0xa0) };

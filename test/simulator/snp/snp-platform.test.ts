@@ -1,25 +1,25 @@
 import { describe, expect, it } from 'vitest';
-import type { Attestation, PlatformEvidence } from '../../../src/attestation/evidence/attestation.js';
-import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { verifyAttestation, type VerifyOptions } from '../../../src/attestation/evidence/verify.js';
-import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
-import { recordedCertificates } from '../../../src/attestation/recorded-certificates.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import type { Endorsement } from '../../../src/attestation/sev-snp/certificates.js';
-import type { SnpProduct } from '../../../src/attestation/sev-snp/product.js';
-import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { kdsAnswers, snpCertificateChain } from '../../../src/simulator/snp/snp-certificates.js';
-import { snpLaunchDigest } from '../../../src/simulator/snp/snp-machine.js';
-import { createDevelopmentSnpPki } from '../../../src/simulator/snp/snp-pki.js';
-import { createDevelopmentSnp, type DevelopmentSnpOptions } from '../../../src/simulator/snp/snp-platform.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import type { Attestation, PlatformEvidence } from '../../../src/attestation/evidence/attestation.ts';
+import { bootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { verifyAttestation, type VerifyOptions } from '../../../src/attestation/evidence/verify.ts';
+import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.ts';
+import { recordedCertificates } from '../../../src/attestation/recorded-certificates.ts';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.ts';
+import type { Endorsement } from '../../../src/attestation/sev-snp/certificates.ts';
+import type { SnpProduct } from '../../../src/attestation/sev-snp/product.ts';
+import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { kdsAnswers, snpCertificateChain } from '../../../src/simulator/snp/snp-certificates.ts';
+import { snpLaunchDigest } from '../../../src/simulator/snp/snp-machine.ts';
+import { createDevelopmentSnpPki } from '../../../src/simulator/snp/snp-pki.ts';
+import { createDevelopmentSnp, type DevelopmentSnpOptions } from '../../../src/simulator/snp/snp-platform.ts';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
 import {
   app,
   clock,
@@ -30,7 +30,7 @@ import {
   otherSeed,
   reportData,
   seed,
-} from '../../support/simulator/development.js';
+} from '../../support/simulator/development.ts';
 
 const options: DevelopmentSnpOptions = { seed, app, imageHash, vmConfig: null };
 const guest = createDevelopmentSnp(options);

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { getCollateral, QuoteVerifier } from '@phala/dcap-qvl';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
-import { collateral, NOW, pki, quoter, reportData, td } from '../../support/simulator/development.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.ts';
+import { collateral, NOW, pki, quoter, reportData, td } from '../../support/simulator/development.ts';
 
 let server: Server;
 let base: string;

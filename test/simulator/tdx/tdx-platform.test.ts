@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { claim } from '../../../src/attestation/event-log/boundary.js';
-import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
-import type { Attestation, TdxEvent } from '../../../src/attestation/evidence/attestation.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import type { TdReport } from '../../../src/attestation/tdx/quote.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
-import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx/tdx-platform.js';
-import { verifyQuote } from '../../support/attestation/verify-quote.js';
-import { app, clock, imageHash, NOW, reportData, seed } from '../../support/simulator/development.js';
+import { claim } from '../../../src/attestation/event-log/boundary.ts';
+import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.ts';
+import type { Attestation, TdxEvent } from '../../../src/attestation/evidence/attestation.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import type { TdReport } from '../../../src/attestation/tdx/quote.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.ts';
+import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { verifyQuote } from '../../support/attestation/verify-quote.ts';
+import { app, clock, imageHash, NOW, reportData, seed } from '../../support/simulator/development.ts';
 
 const options: DevelopmentTdxOptions = { seed, clock, app, imageHash, vmConfig: null };
 const BOOT = ['system-preparing', 'app-id', 'compose-hash', 'instance-id', 'boot-mr-done'];

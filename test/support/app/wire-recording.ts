@@ -1,5 +1,5 @@
 import { connect } from 'node:net';
-import { captureText } from '../conformance.js';
+import { captureText } from '../conformance.ts';
 
 /** One line of the capture wire/guest-agent.jsonl. */
 export interface RecordedExchange {

@@ -1,12 +1,12 @@
-import { replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
-import { asTdxEvent } from '../../../src/attestation/event-log/runtime-event.js';
-import type { TdxEvent } from '../../../src/attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import type { TdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { bootEvents } from '../../../src/simulator/boot-events.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.js';
-import { SEED, type TestApp } from '../development-kms.js';
+import { replayRuntimeEvents } from '../../../src/attestation/event-log/replay.ts';
+import { asTdxEvent } from '../../../src/attestation/event-log/runtime-event.ts';
+import type { TdxEvent } from '../../../src/attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import type { TdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { bootEvents } from '../../../src/simulator/boot-events.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.ts';
+import { SEED, type TestApp } from '../development-kms.ts';
 
 export interface Boot {
   readonly app: TestApp;

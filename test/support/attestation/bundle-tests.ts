@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import * as library from '../../../src/attestation/index.js';
-import { needChromium, serve, withPage } from '../chromium.js';
-import { root } from '../packed-package.js';
+import * as library from '../../../src/attestation/index.ts';
+import { needChromium, serve, withPage } from '../chromium.ts';
+import { root } from '../packed-package.ts';
 import { type Case, type Result, runCases } from './run-cases.mjs';
 
 /** Registers tests that the verifier bundled for browsers gives the verdicts of the services, claims and texts included. */

@@ -1,11 +1,11 @@
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import type { AttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import type { AttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
 import {
   decodeSentEvidence,
   evidenceInCertificate,
   type SentEvidence,
-} from '../../../src/attestation/ra-tls/sent-evidence.js';
+} from '../../../src/attestation/ra-tls/sent-evidence.ts';
 
 export function sentIn(der: Uint8Array): SentEvidence {
   const evidence = evidenceInCertificate(der, 'peer');

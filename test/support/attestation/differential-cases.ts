@@ -1,6 +1,6 @@
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
-import { certificate, crl, extension, pem, testKey } from '../mini-ca.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.ts';
+import { certificate, crl, extension, pem, testKey } from '../mini-ca.ts';
 import {
   BASE_MODULE,
   collateral,
@@ -16,8 +16,8 @@ import {
   sgxTcbInfo,
   tcbInfo,
   tcbSigner,
-} from './mini-platform.js';
-import type { QuoteOptions } from './mini-platform.js';
+} from './mini-platform.ts';
+import type { QuoteOptions } from './mini-platform.ts';
 
 /** One quote with its collateral. For all cases of a kind, both verifiers agree, or disagree for the same reason. */
 export interface DifferentialCase {

@@ -1,9 +1,9 @@
-import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.js';
-import type { AppInfo } from '../../../src/lib/x509/app-info-extension.js';
-import { recordedCertificates } from '../../../src/attestation/recorded-certificates.js';
-import type { TrustRoots } from '../../../src/attestation/trust-roots.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { hex, vectorJson, vectorText } from '../vectors.js';
+import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.ts';
+import type { AppInfo } from '../../../src/lib/x509/app-info-extension.ts';
+import { recordedCertificates } from '../../../src/attestation/recorded-certificates.ts';
+import type { TrustRoots } from '../../../src/attestation/trust-roots.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { hex, vectorJson, vectorText } from '../vectors.ts';
 
 export interface IndexedAppInfo {
   readonly app_id: string;

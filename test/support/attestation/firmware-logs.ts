@@ -1,5 +1,5 @@
 // Event logs as firmware writes them (TCG PC Client Platform Firmware Profile, section 10.2).
-import { developmentBoot } from '../../../src/simulator/tdx/tdx-boot-log.js';
+import { developmentBoot } from '../../../src/simulator/tdx/tdx-boot-log.ts';
 
 export const u16 = (value: number): Uint8Array => Uint8Array.of(value & 0xff, value >> 8);
 export const u32 = (value: number): Uint8Array => Uint8Array.of(...u16(value & 0xffff), ...u16(value >>> 16));

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { CertificateMemory } from '../../../src/attestation/certificate-memory.js';
-import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.js';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { type QuoteVerdict, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
-import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
-import { DstackError } from '../../../src/lib/errors/base.js';
-import { flipEach, report } from './flips.js';
+import { CertificateMemory } from '../../../src/attestation/certificate-memory.ts';
+import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.ts';
+import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { type QuoteVerdict, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.ts';
+import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.ts';
+import { DstackError } from '../../../src/lib/errors/base.ts';
+import { flipEach, report } from './flips.ts';
 
 const range = (from: number, until: number): number[] => Array.from({ length: until - from }, (_, i) => from + i);
 

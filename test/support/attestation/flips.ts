@@ -1,5 +1,5 @@
-import { DstackError } from '../../../src/lib/errors/base.js';
-import { remark } from '../remark.js';
+import { DstackError } from '../../../src/lib/errors/base.ts';
+import { remark } from '../remark.ts';
 
 /** All claims of a verdict, as text. */
 function claims(verdict: unknown): string {

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
-import * as library from '../../../src/attestation/index.js';
-import { root } from '../packed-package.js';
-import type { SampleGpu } from './sample-gpu.js';
+import * as library from '../../../src/attestation/index.ts';
+import { root } from '../packed-package.ts';
+import type { SampleGpu } from './sample-gpu.ts';
 
 /** Verdict or refusal, with the library given, on a GPU and on copies with a changed byte. */
 function verdicts({ verifyGpus, parseGpuBundle }: typeof library, gpu: SampleGpu): unknown[] {

@@ -1,10 +1,10 @@
-import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
-import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
-import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.js';
-import { parseOcspResponse } from '../../../src/lib/x509/ocsp.js';
-import { capture, captureJson } from '../conformance.js';
-import { hex, unhex } from '../vectors.js';
-import type { SampleGpu } from './sample-gpu.js';
+import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.ts';
+import type { GpuQuestion } from '../../../src/attestation/gpu/options.ts';
+import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.ts';
+import { parseOcspResponse } from '../../../src/lib/x509/ocsp.ts';
+import { capture, captureJson } from '../conformance.ts';
+import { hex, unhex } from '../vectors.ts';
+import type { SampleGpu } from './sample-gpu.ts';
 
 /** A check of the capture gpu/cases.json; its README explains the fields. */
 export interface GpuCase {

@@ -1,6 +1,6 @@
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
-import type { SnpProduct } from '../../../src/attestation/sev-snp/product.js';
-import { ia5String, integer, octetString } from '../der.js';
+import type { SnpProduct } from '../../../src/attestation/sev-snp/product.ts';
+import { ia5String, integer, octetString } from '../der.ts';
 import {
   certificate,
   type CertificateOptions,
@@ -8,7 +8,7 @@ import {
   pem as chainPem,
   type TestCertificate,
   type TestExtension,
-} from '../mini-ca.js';
+} from '../mini-ca.ts';
 
 /** All certificates and reports below are valid at this time (unix seconds). */
 export const NOW = 1_800_000_000;

@@ -1,6 +1,6 @@
 import { generateKeyPairSync, sign, type KeyObject } from 'node:crypto';
 import { encode } from 'cborg';
-import { certificate, extension, type TestCertificate } from '../mini-ca.js';
+import { certificate, extension, type TestCertificate } from '../mini-ca.ts';
 
 /** Timestamp of every document made here, unix milliseconds. */
 export const MADE_AT_MS = 1_700_000_000_123;

@@ -1,14 +1,14 @@
 // NVIDIA devices that the development platform does not simulate: switches, protected PCIe, other chips and layouts.
 import { sign } from 'node:crypto';
-import type { DeviceEvidence } from '../../../src/attestation/gpu/evidence.js';
-import { readOpaqueData } from '../../../src/attestation/gpu/opaque-data.js';
-import { FIELD } from '../../../src/attestation/gpu/report-fields.js';
-import { parseReport } from '../../../src/attestation/gpu/report.js';
-import { developmentChain, developmentFwid, GPU_ISSUERS } from '../../../src/simulator/gpu/gpu-pki.js';
-import { developmentMeasurement } from '../../../src/simulator/gpu/gpu-report.js';
-import { SEED } from '../development-kms.js';
-import { u16 } from './firmware-logs.js';
-import { sampleGpu } from './sample-gpu.js';
+import type { DeviceEvidence } from '../../../src/attestation/gpu/evidence.ts';
+import { readOpaqueData } from '../../../src/attestation/gpu/opaque-data.ts';
+import { FIELD } from '../../../src/attestation/gpu/report-fields.ts';
+import { parseReport } from '../../../src/attestation/gpu/report.ts';
+import { developmentChain, developmentFwid, GPU_ISSUERS } from '../../../src/simulator/gpu/gpu-pki.ts';
+import { developmentMeasurement } from '../../../src/simulator/gpu/gpu-report.ts';
+import { SEED } from '../development-kms.ts';
+import { u16 } from './firmware-logs.ts';
+import { sampleGpu } from './sample-gpu.ts';
 
 export interface DeviceOptions {
   readonly model?: string;

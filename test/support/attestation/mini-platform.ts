@@ -1,9 +1,9 @@
 import { createHash, sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { enumerated, integer, octetString, oid, sequence } from '../der.js';
-import { certificate, crl, extension, pem, rawPoint, testKey } from '../mini-ca.js';
-import type { TestExtension } from '../mini-ca.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { enumerated, integer, octetString, oid, sequence } from '../der.ts';
+import { certificate, crl, extension, pem, rawPoint, testKey } from '../mini-ca.ts';
+import type { TestExtension } from '../mini-ca.ts';
 
 /** All documents below are valid at this time (unix seconds). */
 export const NOW = 1_800_000_000;

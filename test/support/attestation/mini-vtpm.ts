@@ -1,6 +1,6 @@
 import { createHash, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
-import type { PcrValue, TpmQuote } from '../../../src/attestation/evidence/attestation.js';
-import { certify, NOW } from './mini-amd.js';
+import type { PcrValue, TpmQuote } from '../../../src/attestation/evidence/attestation.ts';
+import { certify, NOW } from './mini-amd.ts';
 
 export { NOW };
 

@@ -1,10 +1,10 @@
-import { type GpuServices, publishedBody } from '../../../src/attestation/gpu/published.js';
-import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
-import { recordedGpuAnswer } from '../../../src/attestation/gpu/recorded-answers.js';
-import { verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { type FakeServer, startFakeServer } from '../http-fake.js';
-import type { SampleGpu } from './sample-gpu.js';
+import { type GpuServices, publishedBody } from '../../../src/attestation/gpu/published.ts';
+import type { GpuQuestion } from '../../../src/attestation/gpu/options.ts';
+import { recordedGpuAnswer } from '../../../src/attestation/gpu/recorded-answers.ts';
+import { verifyGpus } from '../../../src/attestation/gpu/verify.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { type FakeServer, startFakeServer } from '../http-fake.ts';
+import type { SampleGpu } from './sample-gpu.ts';
 
 /** Everything that a verdict on a GPU asks for and gets. */
 export function publishedAbout(gpu: SampleGpu): readonly (readonly [GpuQuestion, Uint8Array])[] {

@@ -1,7 +1,7 @@
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { signedBody } from '../../../src/attestation/dcap/answers-of-collateral.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { signedBody } from '../../../src/attestation/dcap/answers-of-collateral.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.ts';
 
 export interface PccsAnswer {
   readonly status: 200 | 400 | 404;

@@ -1,11 +1,11 @@
-import type { TdxLaunch } from '../../../src/attestation/appraisal/known-images.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { clock, IMAGE, machineOf, SEED, testApp } from '../development-kms.js';
+import type { TdxLaunch } from '../../../src/attestation/appraisal/known-images.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { clock, IMAGE, machineOf, SEED, testApp } from '../development-kms.ts';
 
 /** Evidence of a TDX machine, an expect file that lists it after other values, and what verification needs. */
 export async function publishedApplication(provider: 'kms' | 'tpm' = 'kms') {

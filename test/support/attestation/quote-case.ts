@@ -1,10 +1,10 @@
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import type { QuoteVerdict } from '../../../src/attestation/dcap/verify-quote.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { VerificationError, type VerificationCode } from '../../../src/lib/errors/verification-error.js';
-import { collateral, level, NOW, qeIdentity, quote, root, sgxTcbInfo, tcbInfo } from './mini-platform.js';
-import type { Level, QuoteOptions } from './mini-platform.js';
-import { verifyQuote } from './verify-quote.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import type { QuoteVerdict } from '../../../src/attestation/dcap/verify-quote.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { VerificationError, type VerificationCode } from '../../../src/lib/errors/verification-error.ts';
+import { collateral, level, NOW, qeIdentity, quote, root, sgxTcbInfo, tcbInfo } from './mini-platform.ts';
+import type { Level, QuoteOptions } from './mini-platform.ts';
+import { verifyQuote } from './verify-quote.ts';
 
 type Document = Record<string, unknown> | string;
 

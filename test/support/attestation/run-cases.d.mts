@@ -1,4 +1,4 @@
-import type * as library from '../../../src/attestation/index.js';
+import type * as library from '../../../src/attestation/index.ts';
 
 /** Evidence and roots in base64. */
 export interface Case {

@@ -1,11 +1,11 @@
-import { type DeviceEvidence, parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
-import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
-import type { GpuRoots } from '../../../src/attestation/roots/nvidia-roots.js';
-import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js';
-import { ocspRequest } from '../../../src/lib/x509/ocsp-request.js';
-import { clock, SEED } from '../development-kms.js';
-import { hex } from '../vectors.js';
-import { CHALLENGE, gpuQuestionsOf, testGpus } from './gpu-machine.js';
+import { type DeviceEvidence, parseGpuBundle } from '../../../src/attestation/gpu/evidence.ts';
+import type { GpuQuestion } from '../../../src/attestation/gpu/options.ts';
+import type { GpuRoots } from '../../../src/attestation/roots/nvidia-roots.ts';
+import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.ts';
+import { ocspRequest } from '../../../src/lib/x509/ocsp-request.ts';
+import { clock, SEED } from '../development-kms.ts';
+import { hex } from '../vectors.ts';
+import { CHALLENGE, gpuQuestionsOf, testGpus } from './gpu-machine.ts';
 
 /** One GPU with what its vendor publishes, except OCSP answers about the signers of reference measurements. */
 export interface SampleGpu {

@@ -1,5 +1,5 @@
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { collateral, level, qeIdentity, quote, sgxTcbInfo } from './mini-platform.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { collateral, level, qeIdentity, quote, sgxTcbInfo } from './mini-platform.ts';
 
 // Quotes with their collateral as JSON, valid under `root` at `NOW` of mini-platform.ts.
 

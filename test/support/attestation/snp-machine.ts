@@ -1,12 +1,12 @@
 import type { KeyObject } from 'node:crypto';
-import type { CertificateFetcher } from '../../../src/attestation/certificate-fetcher.js';
-import { hardwareId, type SnpProduct } from '../../../src/attestation/sev-snp/product.js';
-import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
-import { type SnpOptions, verifySnpReport } from '../../../src/attestation/sev-snp/verify.js';
-import { NO_SNP_ROOTS, type SnpRoots } from '../../../src/attestation/trust-roots.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { amdExtensions, type AmdExtensions, certify, CHIP_ID, NOW, pem, rsa, snpReport, tcbBytes } from './mini-amd.js';
-import type { TestCertificate } from '../mini-ca.js';
+import type { CertificateFetcher } from '../../../src/attestation/certificate-fetcher.ts';
+import { hardwareId, type SnpProduct } from '../../../src/attestation/sev-snp/product.ts';
+import { parseSnpReport } from '../../../src/attestation/sev-snp/report.ts';
+import { type SnpOptions, verifySnpReport } from '../../../src/attestation/sev-snp/verify.ts';
+import { NO_SNP_ROOTS, type SnpRoots } from '../../../src/attestation/trust-roots.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { amdExtensions, type AmdExtensions, certify, CHIP_ID, NOW, pem, rsa, snpReport, tcbBytes } from './mini-amd.ts';
+import type { TestCertificate } from '../mini-ca.ts';
 
 export const KDS = 'http://kds.test/vcek/v1';
 

@@ -1,17 +1,17 @@
 // Simulated TDX hosts of one kind, whose quotes carry their PCK chain or an encrypted platform id, and their PCCS.
 import { createHash, randomBytes } from 'node:crypto';
 import type { RequestListener } from 'node:http';
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { developmentCertificate } from '../../../src/simulator/development-certificate.js';
-import { pckExtension } from '../../../src/simulator/tdx/tdx-pki.js';
-import { seededKey } from '../../../src/simulator/seeded-keys.js';
-import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
-import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.js';
-import { pki, signedCollateral } from '../signed-collateral.js';
-import { pccsAnswer } from './pccs-answers.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { developmentCertificate } from '../../../src/simulator/development-certificate.ts';
+import { pckExtension } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { seededKey } from '../../../src/simulator/seeded-keys.ts';
+import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.ts';
+import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.ts';
+import { pki, signedCollateral } from '../signed-collateral.ts';
+import { pccsAnswer } from './pccs-answers.ts';
 
 export interface TdxHost {
   /** Upper-case hex. */

@@ -1,13 +1,13 @@
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.ts';
 import {
   lacksPckChain,
   ownChain,
   pckChainRequestOf,
   withPckChain,
-} from '../../../src/attestation/dcap/missing-chain.js';
-import { type QuoteVerdict, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
-import { parseQuote, type Quote } from '../../../src/attestation/tdx/quote.js';
+} from '../../../src/attestation/dcap/missing-chain.ts';
+import { type QuoteVerdict, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.ts';
+import { parseQuote, type Quote } from '../../../src/attestation/tdx/quote.ts';
 
 /** Verifies a quote with one set of collateral, in the order of `verifyQuoteBytes`, and remembers nothing. */
 export function verifyQuote(

@@ -1,12 +1,12 @@
-import { replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { gcpFirmwareLog } from '../../../src/simulator/gcp/gcp-firmware.js';
-import type { DevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
-import { signTpmQuote } from '../../../src/simulator/tpm/tpm-quote.js';
-import { SEED } from '../development-kms.js';
+import { replayRuntimeEvents } from '../../../src/attestation/event-log/replay.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { replayPcr } from '../../../src/attestation/tpm/pcrs.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { gcpFirmwareLog } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import type { DevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { signTpmQuote } from '../../../src/simulator/tpm/tpm-quote.ts';
+import { SEED } from '../development-kms.ts';
 
 export const SEPARATOR = sha256(new Uint8Array(4));
 

@@ -1,6 +1,6 @@
 import { Agent, request } from 'undici';
 import { onTestFinished } from 'vitest';
-import { type AgentDirectory, createAgentDirectory } from '../agent-directory.js';
+import { type AgentDirectory, createAgentDirectory } from '../agent-directory.ts';
 
 export function agentDirectory(): AgentDirectory {
   const directory = createAgentDirectory();

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, onTestFinished } from 'vitest';
-import { DSTACK } from './command.js';
+import { DSTACK } from './command.ts';
 
 export interface DevSystem {
   readonly process: ChildProcess;

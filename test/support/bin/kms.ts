@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
-import { configOf, createWorkspace, type Workspace } from '../development-kms.js';
-import { makeFirstRoot } from '../kms/first-root.js';
-import { Replica, STANDALONE } from '../kms/replica.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { TlsClient } from '../tls-client.js';
-import { type RunningService, type ServiceOptions, startService } from './service.js';
+import { configOf, createWorkspace, type Workspace } from '../development-kms.ts';
+import { makeFirstRoot } from '../kms/first-root.ts';
+import { Replica, STANDALONE } from '../kms/replica.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { TlsClient } from '../tls-client.ts';
+import { type RunningService, type ServiceOptions, startService } from './service.ts';
 
 export interface RunningKms extends RunningService {
   readonly workspace: Workspace;

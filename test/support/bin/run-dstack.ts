@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { DSTACK } from './command.js';
+import { DSTACK } from './command.ts';
 
 export interface Ended {
   readonly status: number | null;

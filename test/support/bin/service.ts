@@ -2,7 +2,7 @@ import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process'
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
-import { DSTACK } from './command.js';
+import { DSTACK } from './command.ts';
 
 export type LogLine = Readonly<Record<string, unknown>>;
 

@@ -1,8 +1,8 @@
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { onTestFinished } from 'vitest';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { sequence } from '../der.js';
-import { certificate, extension, type TestCertificate, testKey } from '../mini-ca.js';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { sequence } from '../der.ts';
+import { certificate, extension, type TestCertificate, testKey } from '../mini-ca.ts';
 
 /** In the form that OpenSSL reads, whatever the length. */
 export const pem = (...all: TestCertificate[]): string => all.map(({ der }) => certificatePem(der)).join('');

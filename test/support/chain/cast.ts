@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
 import { delimiter, dirname } from 'node:path';
 import { promisify } from 'node:util';
-import { foundryProgram } from '../../../src/cli/dev/chain/anvil.js';
-import { OWNER } from '../../../src/cli/dev/chain/development-chain.js';
-import type { TestChain } from './test-chain.js';
+import { foundryProgram } from '../../../src/cli/dev/chain/anvil.ts';
+import { OWNER } from '../../../src/cli/dev/chain/development-chain.ts';
+import type { TestChain } from './test-chain.ts';
 
 /** Runs the output of `dstack chain` with the real `cast`. @returns the receipts as it prints them */
 export async function runScript({ chain }: TestChain, lines: readonly string[]): Promise<string> {

@@ -1,8 +1,8 @@
-import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import type { AbiValue, Hex } from '../../../src/kms/policy/chain/abi.js';
-import type { DecisionRequest } from '../../../src/kms/policy/chain/requests.js';
-import { captureText } from '../conformance.js';
-import type { RpcResponse } from './rpc-proxy.js';
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import type { AbiValue, Hex } from '../../../src/kms/policy/chain/abi.ts';
+import type { DecisionRequest } from '../../../src/kms/policy/chain/requests.ts';
+import { captureText } from '../conformance.ts';
+import type { RpcResponse } from './rpc-proxy.ts';
 
 export interface Exchange {
   readonly name: string;

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { DevelopmentChain, OWNER, type Receipt } from '../../../src/cli/dev/chain/development-chain.js';
+import { DevelopmentChain, OWNER, type Receipt } from '../../../src/cli/dev/chain/development-chain.ts';
 import {
   type AbiValue,
   contractFunction,
@@ -8,7 +8,7 @@ import {
   keccak,
   ZERO_ADDRESS,
   ZERO_HASH,
-} from '../../../src/kms/policy/chain/abi.js';
+} from '../../../src/kms/policy/chain/abi.ts';
 
 export interface SafeCall {
   readonly to: Hex;

@@ -2,16 +2,16 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import type { AllowedEntries } from '../../../src/cli/chain/allowed-entries.js';
-import { runChainCommand } from '../../../src/cli/chain/command.js';
-import type { WaitingChange } from '../../../src/cli/chain/describe.js';
-import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import type { NumberedFile, RoleFile } from '../../../src/cli/chain/safe-files.js';
-import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.js';
-import { type AbiValue, contractFunction, type Hex } from '../../../src/kms/policy/chain/abi.js';
-import { Governance } from './governance.js';
-import { addRoot, APP_ID, COMPOSE, filled } from './machines.js';
-import { startTestChain } from './test-chain.js';
+import type { AllowedEntries } from '../../../src/cli/chain/allowed-entries.ts';
+import { runChainCommand } from '../../../src/cli/chain/command.ts';
+import type { WaitingChange } from '../../../src/cli/chain/describe.ts';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.ts';
+import type { NumberedFile, RoleFile } from '../../../src/cli/chain/safe-files.ts';
+import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.ts';
+import { type AbiValue, contractFunction, type Hex } from '../../../src/kms/policy/chain/abi.ts';
+import { Governance } from './governance.ts';
+import { addRoot, APP_ID, COMPOSE, filled } from './machines.ts';
+import { startTestChain } from './test-chain.ts';
 
 export const DELAY = 3600;
 

@@ -1,11 +1,11 @@
 import { onTestFinished } from 'vitest';
-import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { chainOf, chainTable } from '../../../src/kms/config/chain-config.js';
-import type { Hex } from '../../../src/kms/policy/chain/abi.js';
-import { type ChainPolicy, createChainPolicy } from '../../../src/kms/policy/chain/chain-policy.js';
-import { KMS } from '../../../src/kms/policy/chain/functions.js';
-import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
-import type { TestChain } from './test-chain.js';
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.ts';
+import { chainOf, chainTable } from '../../../src/kms/config/chain-config.ts';
+import type { Hex } from '../../../src/kms/policy/chain/abi.ts';
+import { type ChainPolicy, createChainPolicy } from '../../../src/kms/policy/chain/chain-policy.ts';
+import { KMS } from '../../../src/kms/policy/chain/functions.ts';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.ts';
+import type { TestChain } from './test-chain.ts';
 
 export const filled = (byte: number, length = 32): Hex => `0x${Buffer.alloc(length, byte).toString('hex')}`;
 

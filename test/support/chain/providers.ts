@@ -1,6 +1,6 @@
 // What providers do and anvil does not. Each wraps the behaviour of a node.
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Behaviour, RpcRequest, RpcResponse } from './rpc-proxy.js';
+import type { Behaviour, RpcRequest, RpcResponse } from './rpc-proxy.ts';
 
 type Node = (request: RpcRequest) => Promise<RpcResponse>;
 

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
-import { HttpClient } from '../../../src/http/client/client.js';
+import { HttpClient } from '../../../src/http/client/client.ts';
 
 export interface RpcRequest {
   readonly method: string;

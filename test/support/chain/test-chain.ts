@@ -1,6 +1,6 @@
-import { DEVELOPMENT_CHAIN_ID, startAnvil } from '../../../src/cli/dev/chain/anvil.js';
-import { type ContractGeneration, DevelopmentChain } from '../../../src/cli/dev/chain/development-chain.js';
-import type { Hex } from '../../../src/kms/policy/chain/abi.js';
+import { DEVELOPMENT_CHAIN_ID, startAnvil } from '../../../src/cli/dev/chain/anvil.ts';
+import { type ContractGeneration, DevelopmentChain } from '../../../src/cli/dev/chain/development-chain.ts';
+import type { Hex } from '../../../src/kms/policy/chain/abi.ts';
 
 export interface TestChain {
   readonly chain: DevelopmentChain;

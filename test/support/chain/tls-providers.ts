@@ -6,8 +6,8 @@ import { type AddressInfo, connect, type Server, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import { createServer } from 'node:tls';
 import { onTestFinished, vi } from 'vitest';
-import type { TestCertificate } from '../mini-ca.js';
-import { pem, SERVER_KEY } from './authorities.js';
+import type { TestCertificate } from '../mini-ca.ts';
+import { pem, SERVER_KEY } from './authorities.ts';
 
 export interface TlsProvider {
   readonly port: number;

@@ -3,12 +3,12 @@ import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach } from 'vitest';
-import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import type { FetchOptions } from '../../../src/cli/collateral/fetch.js';
-import type { OnlinePlaces } from '../../../src/cli/online-sources.js';
-import { pccsAnswer } from '../attestation/pccs-answers.js';
-import { type FakeServer, startFakeServer } from '../http-fake.js';
-import { NOW, pki, WANTED } from '../signed-collateral.js';
+import type { QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import type { FetchOptions } from '../../../src/cli/collateral/fetch.ts';
+import type { OnlinePlaces } from '../../../src/cli/online-sources.ts';
+import { pccsAnswer } from '../attestation/pccs-answers.ts';
+import { type FakeServer, startFakeServer } from '../http-fake.ts';
+import { NOW, pki, WANTED } from '../signed-collateral.ts';
 
 export const FMSPC = Buffer.from(WANTED.fmspc).toString('hex').toUpperCase();
 

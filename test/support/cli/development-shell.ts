@@ -3,8 +3,8 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { expect, vi } from 'vitest';
-import { cleanups } from '../cleanups.js';
-import { root } from '../packed-package.js';
+import { cleanups } from '../cleanups.ts';
+import { root } from '../packed-package.ts';
 
 const DSTACK = join(root, 'bin/dstack.mjs');
 

@@ -4,10 +4,10 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { vi } from 'vitest';
-import { init, type InitOptions } from '../../../src/cli/init/command.js';
-import { readExpectIn } from '../../../src/cli/shared/project/project.js';
-import { cleanups } from '../cleanups.js';
-import { scratch } from '../native/addon.js';
+import { init, type InitOptions } from '../../../src/cli/init/command.ts';
+import { readExpectIn } from '../../../src/cli/shared/project/project.ts';
+import { cleanups } from '../cleanups.ts';
+import { scratch } from '../native/addon.ts';
 
 export const newRoot = (): string =>
   generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');

@@ -1,17 +1,17 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
-import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.js';
-import type { DevelopmentPlatform } from '../../../src/cli/dev/platforms.js';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { formatAppKeys, parseAppKeys } from '../../../src/client/app-keys.js';
-import type { Hex } from '../../../src/kms/policy/chain/abi.js';
-import { addRoot, filled } from '../chain/machines.js';
-import { startTestChain } from '../chain/test-chain.js';
-import { agentDirectory } from '../running-agent.js';
-import { startMachine, verify } from './machines.js';
-import { ACCEPTED } from '../../../src/cli/dev/expectations.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
+import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.ts';
+import type { DevelopmentPlatform } from '../../../src/cli/dev/platforms.ts';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { formatAppKeys, parseAppKeys } from '../../../src/client/app-keys.ts';
+import type { Hex } from '../../../src/kms/policy/chain/abi.ts';
+import { addRoot, filled } from '../chain/machines.ts';
+import { startTestChain } from '../chain/test-chain.ts';
+import { agentDirectory } from '../running-agent.ts';
+import { startMachine, verify } from './machines.ts';
+import { ACCEPTED } from '../../../src/cli/dev/expectations.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
 
 export type Options = Partial<VerifyCommandOptions>;
 

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { createServer, get } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { onTestFinished } from 'vitest';
-import { call } from '../running-agent.js';
-import type { VerifiableMachine } from './machines.js';
+import { call } from '../running-agent.ts';
+import type { VerifiableMachine } from './machines.ts';
 
 /** A TLS key of a machine, with its chain in PEM; attested unless `isAttested` is false. */
 export async function tlsKeyOf({ agent }: VerifiableMachine, isAttested = true) {

@@ -1,6 +1,6 @@
-import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import type { Claims } from '../../../src/attestation/verdict/verdict.js';
-import { oneCheckOfCommand } from '../verifier/one-check.js';
+import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import type { Claims } from '../../../src/attestation/verdict/verdict.ts';
+import { oneCheckOfCommand } from '../verifier/one-check.ts';
 
 const NOTHING: VerifyCommandOptions = { file: '', collateral: null, at: null, roots: [], reportData: null, json: true };
 

@@ -1,9 +1,9 @@
 // Holds a fleet in the cloud against the invariants of docs/design/fleet.md, by its machines, its chain and released keys.
 import { expect } from 'vitest';
-import { keccak } from '../../../src/kms/policy/chain/abi.js';
-import { DELAY_SECONDS } from '../machine/cloud/chain.js';
-import type { Operator } from './operator.js';
-import type { Thief } from './thief.js';
+import { keccak } from '../../../src/kms/policy/chain/abi.ts';
+import { DELAY_SECONDS } from '../machine/cloud/chain.ts';
+import type { Operator } from './operator.ts';
+import type { Thief } from './thief.ts';
 
 export class Invariants {
   /** Each has the identity of a revoked version. */

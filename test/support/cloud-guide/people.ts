@@ -1,8 +1,8 @@
 // The people for whom a fleet command waits: the operator, the signers and the holders. They read what it prints.
 import { expect } from 'vitest';
-import type { Cloud } from '../machine/cloud/cloud.js';
-import type { Terminal } from '../machine/terminal.js';
-import { VENDOR_OPTIONS } from '../machine/vendors.js';
+import type { Cloud } from '../machine/cloud/cloud.ts';
+import type { Terminal } from '../machine/terminal.ts';
+import { VENDOR_OPTIONS } from '../machine/vendors.ts';
 
 const MAX_RUNS = 25;
 const found = (text: string, pattern: RegExp): string[][] => [...text.matchAll(pattern)].map((match) => match.slice(1));

@@ -1,5 +1,5 @@
 // Has a copy of a KMS's key directory, and an attested TLS key of the workload, as whoever has the root can derive one.
-import type { Operator } from './operator.js';
+import type { Operator } from './operator.ts';
 
 export class Thief {
   readonly #operator: Operator;

@@ -2,12 +2,12 @@
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { IMAGE, SEED } from '../development-kms.js';
-import { buildah, loadImage, makeImage } from './images.js';
-import { inRepository, run } from './programs.js';
-import type { Replica } from '../kms/replica.js';
-import type { Root } from './root.js';
-import { proxyService } from './service-proxy.js';
+import { IMAGE, SEED } from '../development-kms.ts';
+import { buildah, loadImage, makeImage } from './images.ts';
+import { inRepository, run } from './programs.ts';
+import type { Replica } from '../kms/replica.ts';
+import type { Root } from './root.ts';
+import { proxyService } from './service-proxy.ts';
 
 /** By scripts/test-cluster.ts. */
 const BUILT = inRepository('build/cluster/build/cluster-example');

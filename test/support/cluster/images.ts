@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { run } from './programs.js';
+import { run } from './programs.ts';
 
 export const buildah = (...args: string[]): Promise<string> => run('buildah', '--storage-driver=vfs', ...args);
 

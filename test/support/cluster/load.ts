@@ -6,12 +6,12 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
-import { cleanups } from '../cleanups.js';
-import { IMAGE, SEED } from '../development-kms.js';
-import { onSocket, startAgent } from '../running-agent.js';
-import { eventually, inRepository } from './programs.js';
-import type { Replica } from '../kms/replica.js';
-import type { Root } from './root.js';
+import { cleanups } from '../cleanups.ts';
+import { IMAGE, SEED } from '../development-kms.ts';
+import { onSocket, startAgent } from '../running-agent.ts';
+import { eventually, inRepository } from './programs.ts';
+import type { Replica } from '../kms/replica.ts';
+import type { Root } from './root.ts';
 
 export interface Load {
   readonly name: string;

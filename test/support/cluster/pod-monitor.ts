@@ -3,8 +3,8 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
-import { cleanups } from '../cleanups.js';
-import { run } from './programs.js';
+import { cleanups } from '../cleanups.ts';
+import { run } from './programs.ts';
 
 /** Free, in the node's own network. */
 const ADDRESS = '127.0.0.1:9090';

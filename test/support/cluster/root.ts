@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { attestedIdentity, machineOf, testApp } from '../development-kms.js';
-import type { Replica } from '../kms/replica.js';
-import { TlsClient } from '../tls-client.js';
+import { attestedIdentity, machineOf, testApp } from '../development-kms.ts';
+import type { Replica } from '../kms/replica.ts';
+import { TlsClient } from '../tls-client.ts';
 
 export interface Root {
   readonly publicKey: string;

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { cleanups } from '../cleanups.js';
-import { run } from './programs.js';
+import { cleanups } from '../cleanups.ts';
+import { run } from './programs.ts';
 
 interface EndpointSlice {
   readonly ports: readonly { readonly port: number }[] | null;

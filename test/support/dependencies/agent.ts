@@ -1,15 +1,15 @@
 // `dstack agent` as a process of a site. It gets its keys from a KMS.
 import { expect } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { createAgentDirectory } from '../agent-directory.js';
-import { IMAGE, SEED } from '../development-kms.js';
-import { DSTACK } from '../kms-process.js';
-import { call } from '../running-agent.js';
-import { COMPOSE, origin } from './origin.js';
-import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.js';
-import type { Site } from './site.js';
-import { eventually } from './waiting.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { createAgentDirectory } from '../agent-directory.ts';
+import { IMAGE, SEED } from '../development-kms.ts';
+import { DSTACK } from '../kms-process.ts';
+import { call } from '../running-agent.ts';
+import { COMPOSE, origin } from './origin.ts';
+import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.ts';
+import type { Site } from './site.ts';
+import { eventually } from './waiting.ts';
 
 export class Agent {
   readonly log: ServiceLog;

@@ -1,11 +1,11 @@
 // A policy on a chain. Its three providers are names of one anvil.
 import { json } from 'node:stream/consumers';
-import { chainGovernance } from '../kms/rotation.js';
-import { Link } from './link.js';
-import type { Names } from './name-servers.js';
-import { APP, origin } from './origin.js';
-import { httpsService } from './services.js';
-import type { Site } from './site.js';
+import { chainGovernance } from '../kms/rotation.ts';
+import { Link } from './link.ts';
+import type { Names } from './name-servers.ts';
+import { APP, origin } from './origin.ts';
+import { httpsService } from './services.ts';
+import type { Site } from './site.ts';
 
 /** @returns the links to the providers, and the settings of `core` for a KMS that asks them */
 export async function chainBehindNames(site: Site, names: Names) {

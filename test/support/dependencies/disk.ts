@@ -3,9 +3,9 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
-import type { DiskState } from './disk-server.js';
-import type { Fault } from './fault.js';
-import type { Site } from './site.js';
+import type { DiskState } from './disk-server.ts';
+import type { Fault } from './fault.ts';
+import type { Site } from './site.ts';
 
 export class Disk {
   /** Its state when the program starts. */

@@ -3,15 +3,15 @@ import type { ChildProcess } from 'node:child_process';
 import { cpSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect } from 'vitest';
-import { mergeDocuments } from '../../../src/lib/config/merge.js';
-import { DSTACK } from '../kms-process.js';
-import { type ClientIdentity, TlsClient } from '../tls-client.js';
-import type { Disk } from './disk.js';
-import type { LogReader } from './log-reader.js';
-import { callers, origin, SERVICE_NAMES } from './origin.js';
-import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.js';
-import type { Site } from './site.js';
-import { eventually, pacedSecond } from './waiting.js';
+import { mergeDocuments } from '../../../src/lib/config/merge.ts';
+import { DSTACK } from '../kms-process.ts';
+import { type ClientIdentity, TlsClient } from '../tls-client.ts';
+import type { Disk } from './disk.ts';
+import type { LogReader } from './log-reader.ts';
+import { callers, origin, SERVICE_NAMES } from './origin.ts';
+import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.ts';
+import type { Site } from './site.ts';
+import { eventually, pacedSecond } from './waiting.ts';
 
 export interface KmsOptions {
   /** Merged into `core`. Without it, the policy, collateral and known images are files. */

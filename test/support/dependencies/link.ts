@@ -1,9 +1,9 @@
 // The way to a service: a name, and at its address a TCP forwarder that can fail.
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
-import type { Fault } from './fault.js';
-import type { Names } from './name-servers.js';
-import type { Site } from './site.js';
+import type { Fault } from './fault.ts';
+import type { Names } from './name-servers.ts';
+import type { Site } from './site.ts';
 
 export const LINK_PORT = 8000;
 

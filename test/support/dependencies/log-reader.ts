@@ -1,9 +1,9 @@
 // Reads the log of a service from a named pipe, and can fail.
 import { execFileSync } from 'node:child_process';
 import { closeSync, constants, openSync, readSync, writeSync } from 'node:fs';
-import type { Fault } from './fault.js';
-import type { Site } from './site.js';
-import { pause } from './waiting.js';
+import type { Fault } from './fault.ts';
+import type { Site } from './site.ts';
+import { pause } from './waiting.ts';
 
 const PAGE = 4096;
 const TICK_MS = 100;

@@ -3,8 +3,8 @@ import { createSocket, type Socket } from 'node:dgram';
 import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
 import { expect } from 'vitest';
-import type { Site } from './site.js';
-import { eventually } from './waiting.js';
+import type { Site } from './site.ts';
+import { eventually } from './waiting.ts';
 
 /** Names below it get no answer, as when the name servers of another site are down. */
 export const DEAD_ZONE = 'away.test';

@@ -1,18 +1,18 @@
 // All cases share the calling machines, and one KMS in this process whose root keys and policy the others copy.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { bootedMachine } from '../attestation/booted-machine.js';
-import { attestedIdentity, machineOf, testApp } from '../development-kms.js';
-import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.js';
-import { Replica, stops } from '../kms/replica.js';
-import type { ClientIdentity } from '../tls-client.js';
-import { vector } from '../vectors.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { bootedMachine } from '../attestation/booted-machine.ts';
+import { attestedIdentity, machineOf, testApp } from '../development-kms.ts';
+import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.ts';
+import { Replica, stops } from '../kms/replica.ts';
+import type { ClientIdentity } from '../tls-client.ts';
+import { vector } from '../vectors.ts';
 
 /** The compose file of the agents, which is the application of all callers. */
 export const COMPOSE = { manifest_version: 2, name: 'test-app', runner: 'bash', key_provider: 'kms' };

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import type { Site } from './site.js';
+import type { Site } from './site.ts';
 
 const nft = async (...args: string[]): Promise<string> => (await promisify(execFile)('nft', args)).stdout;
 

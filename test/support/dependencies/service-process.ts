@@ -2,9 +2,9 @@
 import type { ChildProcess } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { expect } from 'vitest';
-import type { LogLine } from '../kms-process.js';
-import { origin } from './origin.js';
-import { eventually } from './waiting.js';
+import type { LogLine } from '../kms-process.ts';
+import { origin } from './origin.ts';
+import { eventually } from './waiting.ts';
 
 /** In place of every default address of a vendor. Nothing listens there. */
 export const NOWHERE = 'https://127.0.0.1:9';

@@ -4,16 +4,16 @@ import { readFileSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { createServer } from 'node:https';
 import { type AddressInfo, connect } from 'node:net';
-import { startPolicyService } from '../../../src/policy-service/policy-service.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { pccsAnswer } from '../attestation/pccs-answers.js';
-import { NOW, SEED } from '../development-kms.js';
-import { archiveOf, hashOf } from '../images/small-image.js';
-import { PolicyService } from '../policy-service.js';
-import { IMAGES, origin } from './origin.js';
-import type { Site } from './site.js';
-import { eventually } from './waiting.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { pccsAnswer } from '../attestation/pccs-answers.ts';
+import { NOW, SEED } from '../development-kms.ts';
+import { archiveOf, hashOf } from '../images/small-image.ts';
+import { PolicyService } from '../policy-service.ts';
+import { IMAGES, origin } from './origin.ts';
+import type { Site } from './site.ts';
+import { eventually } from './waiting.ts';
 
 const portOf = (url: string): number => Number(new URL(url).port);
 

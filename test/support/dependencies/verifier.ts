@@ -1,14 +1,14 @@
 // `dstack verifier` as a process of a site, with both of its caches on a disk that can fail.
 import { expect } from 'vitest';
-import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
-import { DSTACK } from '../kms-process.js';
-import { attestationOf, machineOn } from '../verifier/machines.js';
-import type { Disk } from './disk.js';
-import { origin } from './origin.js';
-import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.js';
-import type { Site } from './site.js';
-import { eventually } from './waiting.js';
-import { OTHER_DEMANDS } from '../verifier/one-check.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.ts';
+import { DSTACK } from '../kms-process.ts';
+import { attestationOf, machineOn } from '../verifier/machines.ts';
+import type { Disk } from './disk.ts';
+import { origin } from './origin.ts';
+import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.ts';
+import type { Site } from './site.ts';
+import { eventually } from './waiting.ts';
+import { OTHER_DEMANDS } from '../verifier/one-check.ts';
 
 /** Resolves when it answers `/health`. @returns asks it about a TDX machine on both routes, and gives the responses */
 export async function startVerifier(site: Site, disk: Disk, pccs: string): Promise<() => Promise<unknown[]>> {

@@ -1,5 +1,5 @@
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
-import { POLICY_PINS } from './policy-pins.js';
+import { POLICY_PINS } from './policy-pins.ts';
 
 export const ROOT_KEY = `02${'ab'.repeat(32)}`;
 

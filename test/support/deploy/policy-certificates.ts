@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { DSTACK } from '../bin/command.js';
+import { DSTACK } from '../bin/command.ts';
 
 /** The files of the certificate that `issueCertificate` has made in a folder. */
 export const certificateIn = (folder: string) => ({

@@ -1,5 +1,5 @@
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { certificate, extension, testKey } from '../mini-ca.js';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { certificate, extension, testKey } from '../mini-ca.ts';
 
 const YEAR = 365 * 86_400;
 

@@ -2,12 +2,12 @@
 import { randomBytes } from 'node:crypto';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { formatAppKeys } from '../../../src/client/app-keys.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { SITE_TLS } from '../machine/machine.js';
-import type { Workspace } from '../development-kms.js';
-import { ROOT_KEY, ROOT_PEM } from '../test-kms.js';
-import type { Files } from './images.js';
+import { formatAppKeys } from '../../../src/client/app-keys.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { SITE_TLS } from '../machine/machine.ts';
+import type { Workspace } from '../development-kms.ts';
+import { ROOT_KEY, ROOT_PEM } from '../test-kms.ts';
+import type { Files } from './images.ts';
 
 /** The KMS runs on simulated TDX, and an agent asks only a KMS whose evidence it can verify. */
 export function trustInSimulatedKms({ directory }: Workspace): Files {

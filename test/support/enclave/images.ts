@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { SITE_TLS } from '../machine/machine.js';
-import { PARTS } from './parts.js';
+import { SITE_TLS } from '../machine/machine.ts';
+import { PARTS } from './parts.ts';
 
 const CHECKOUT = join(import.meta.dirname, '../../..');
 const DEBIAN = 'registry.example.com/library/debian:13-slim';

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { Socket } from 'node:net';
 import { connect } from 'node:tls';
-import type { NativeBinding } from '../../../src/native/binding.js';
+import type { NativeBinding } from '../../../src/native/binding.ts';
 
 const [host = '', port = '', root = ''] = process.argv.slice(2);
 const addon = createRequire('/')('/usr/lib/dstack/prebuilds/linux-x64/dstack_native.node') as NativeBinding;

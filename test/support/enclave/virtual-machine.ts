@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
-import { KERNEL, KERNEL_OPTIONS } from './images.js';
-import { PARTS } from './parts.js';
+import { KERNEL, KERNEL_OPTIONS } from './images.ts';
+import { PARTS } from './parts.ts';
 
 /** Every enclave reaches its parent under this address. */
 const PARENT_CID = 3;

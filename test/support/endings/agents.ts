@@ -2,23 +2,23 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AgentListeners } from '../../../src/app/agent/external-listener.js';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import type { EndingKind } from '../../../src/lib/x509/ending.js';
-import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
-import type { MachineName } from '../../../src/simulator/machines.js';
-import type { AgentDirectory } from '../agent-directory.js';
-import { machineNamed } from '../any-platform.js';
-import { cleanups } from '../cleanups.js';
-import { IMAGE, NOW, SEED } from '../development-kms.js';
-import type { Replica } from '../kms/replica.js';
-import { agentDirectory, call } from '../running-agent.js';
-import { DAY, HOUR } from './scene.js';
-import { answersOf, APP, ASK, changed, END, redated, tpmKey, vendorKms } from './vendors.js';
+import type { AgentListeners } from '../../../src/app/agent/external-listener.ts';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import type { EndingKind } from '../../../src/lib/x509/ending.ts';
+import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.ts';
+import type { MachineName } from '../../../src/simulator/machines.ts';
+import type { AgentDirectory } from '../agent-directory.ts';
+import { machineNamed } from '../any-platform.ts';
+import { cleanups } from '../cleanups.ts';
+import { IMAGE, NOW, SEED } from '../development-kms.ts';
+import type { Replica } from '../kms/replica.ts';
+import { agentDirectory, call } from '../running-agent.ts';
+import { DAY, HOUR } from './scene.ts';
+import { answersOf, APP, ASK, changed, END, redated, tpmKey, vendorKms } from './vendors.ts';
 
 /** A machine whose agent can be started again. */
 export class Guest {

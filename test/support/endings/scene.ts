@@ -1,6 +1,6 @@
-import type { EndingKind } from '../../../src/lib/x509/ending.js';
-import type { Replica } from '../kms/replica.js';
-import { TlsClient } from '../tls-client.js';
+import type { EndingKind } from '../../../src/lib/x509/ending.ts';
+import type { Replica } from '../kms/replica.ts';
+import { TlsClient } from '../tls-client.ts';
 
 /** A KMS that depends on one thing which ends soon. */
 export interface Scene {

@@ -1,21 +1,21 @@
 // Certificates of TLS. OpenSSL judges them by the machine's clock, so one that has ended takes the place of one that ends soon.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
-import { PostgresServer } from '../../../bench/postgres-server.js';
+import { PostgresServer } from '../../../bench/postgres-server.ts';
 import {
   type PolicyService,
   type PolicyServiceOptions,
   startPolicyService,
-} from '../../../src/policy-service/policy-service.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { authority, issuedBy, pem, SERVER_KEY, trustPublicly } from '../chain/authorities.js';
-import { tlsProvider } from '../chain/tls-providers.js';
-import { NOW, testApp } from '../development-kms.js';
-import { Replica } from '../kms/replica.js';
-import { chainGovernance } from '../kms/rotation.js';
-import { certificate, type TestCertificate } from '../mini-ca.js';
-import { policyCommand } from '../policy-database.js';
-import { DAY, type Row, type Scene } from './scene.js';
+} from '../../../src/policy-service/policy-service.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { authority, issuedBy, pem, SERVER_KEY, trustPublicly } from '../chain/authorities.ts';
+import { tlsProvider } from '../chain/tls-providers.ts';
+import { NOW, testApp } from '../development-kms.ts';
+import { Replica } from '../kms/replica.ts';
+import { chainGovernance } from '../kms/rotation.ts';
+import { certificate, type TestCertificate } from '../mini-ca.ts';
+import { policyCommand } from '../policy-database.ts';
+import { DAY, type Row, type Scene } from './scene.ts';
 
 const APP = testApp('outlasts a certificate');
 const KEY = String(SERVER_KEY.export({ type: 'pkcs8', format: 'pem' }));

@@ -4,8 +4,8 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { vi } from 'vitest';
-import { tool } from './disk.js';
-import { storeWith, type Variable } from './variables.js';
+import { tool } from './disk.ts';
+import { storeWith, type Variable } from './variables.ts';
 
 /** The inputs that reached the guest. */
 export interface Guest {

@@ -1,9 +1,9 @@
 // All that the owner of a disk or a VM can add to an image, with what the guest gets and what `checkImage` decides.
 // docs/design/testing.md has the same table in words.
-import type { Guest, Machine } from './boot.js';
-import { type Files, UKI_PATH } from './disk.js';
-import { COMMAND_LINE, type Programs, type Release } from './programs.js';
-import { loadOptions, systemdOptions } from './variables.js';
+import type { Guest, Machine } from './boot.ts';
+import { type Files, UKI_PATH } from './disk.ts';
+import { COMMAND_LINE, type Programs, type Release } from './programs.ts';
+import { loadOptions, systemdOptions } from './variables.ts';
 
 export type Decision = 'refused by default' | 'refused with listed registers' | 'accepted';
 

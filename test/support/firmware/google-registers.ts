@@ -1,6 +1,6 @@
 // Maps a log of OVMF to the registers of a TDX machine on Google Cloud. test/vectors/firmware/README.md gives the reasons.
 import { createHash } from 'node:crypto';
-import { TcgLogReader, type TcgRecord } from '../../../src/attestation/event-log/tcg-log.js';
+import { TcgLogReader, type TcgRecord } from '../../../src/attestation/event-log/tcg-log.ts';
 
 type Hash = 'sha256' | 'sha384';
 

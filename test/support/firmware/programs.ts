@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Files, writeTree } from './disk.js';
+import { type Files, writeTree } from './disk.ts';
 
 /** Their stubs are those of systemd 252, of systemd 257, and of one after that. */
 export type Release = 'debian-12' | 'debian-13' | 'debian-14';

@@ -2,20 +2,20 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { checkImage } from '../../../src/attestation/appraisal/image.js';
+import { checkImage } from '../../../src/attestation/appraisal/image.ts';
 import {
   GCP_FIRMWARE_PCR0,
   type GcpLaunch,
   type ImageRules,
   knownImages,
   NO_KNOWN_IMAGES,
-} from '../../../src/attestation/appraisal/known-images.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { unhex, vector, vectorJson } from '../vectors.js';
-import type { Boot } from './boot.js';
-import type { Case, Decision } from './cases.js';
-import { digestOf, googleRegisters, isInPcr2, recordsOf, replay } from './google-registers.js';
-import { COMMAND_LINE } from './programs.js';
+} from '../../../src/attestation/appraisal/known-images.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { unhex, vector, vectorJson } from '../vectors.ts';
+import type { Boot } from './boot.ts';
+import type { Case, Decision } from './cases.ts';
+import { digestOf, googleRegisters, isInPcr2, recordsOf, replay } from './google-registers.ts';
+import { COMMAND_LINE } from './programs.ts';
 
 export interface Recording extends Boot {
   readonly stubVersion: number;

@@ -3,9 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Operator } from './operator.js';
-import type { Practice } from './practice.js';
-import { Workloads } from './workloads.js';
+import { Operator } from './operator.ts';
+import type { Practice } from './practice.ts';
+import { Workloads } from './workloads.ts';
 
 /** The caller removes `directory`. */
 export function colleagueOf(practice: Practice) {

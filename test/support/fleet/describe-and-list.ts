@@ -1,10 +1,10 @@
-import { machinesOf } from '../../../src/cli/fleet/machines/any-platform.js';
-import { allowance } from '../../../src/cli/fleet/machines/allowance.js';
-import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
-import { describeAll } from '../../../src/cli/fleet/machines/new-machines.js';
-import { changePolicy } from '../../../src/cli/fleet/policy/change-policy.js';
-import type { Run } from '../../../src/cli/fleet/run.js';
-import type { ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
+import { machinesOf } from '../../../src/cli/fleet/machines/any-platform.ts';
+import { allowance } from '../../../src/cli/fleet/machines/allowance.ts';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.ts';
+import { describeAll } from '../../../src/cli/fleet/machines/new-machines.ts';
+import { changePolicy } from '../../../src/cli/fleet/policy/change-policy.ts';
+import type { Run } from '../../../src/cli/fleet/run.ts';
+import type { ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.ts';
 
 /** The first two steps of `apply` for those of these entries that are new. */
 export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]): Promise<void> {

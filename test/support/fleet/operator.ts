@@ -6,15 +6,15 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
-import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { DSTACK } from '../bin/command.js';
-import { proofKeyIn } from '../kms/proofs.js';
-import { dstack } from '../bin/run-dstack.js';
-import { type ClientIdentity, TlsClient } from '../tls-client.js';
-import type { Practice } from './practice.js';
-import { isSampled } from '../sample.js';
-import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
+import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { DSTACK } from '../bin/command.ts';
+import { proofKeyIn } from '../kms/proofs.ts';
+import { dstack } from '../bin/run-dstack.ts';
+import { type ClientIdentity, TlsClient } from '../tls-client.ts';
+import type { Practice } from './practice.ts';
+import { isSampled } from '../sample.ts';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.ts';
 
 export const APP = OTHER_APPS.otherApp;
 

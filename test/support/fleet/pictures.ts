@@ -1,13 +1,13 @@
 // Pictures of a fleet that are written by hand, for the judge, which is pure.
 import { create } from '@bufbuild/protobuf';
-import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
-import { judge } from '../../../src/cli/fleet/judge/judge.js';
-import type { Picture } from '../../../src/cli/fleet/state/picture.js';
-import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/state/replicas.js';
-import { NOTHING_RETURNED } from '../../../src/cli/fleet/machines/returned-values.js';
-import { PolicyDocument } from '../../../src/cli/policy/document.js';
-import { PRODUCTION_FLEET, writeFleet } from './production-file.js';
+import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { judge } from '../../../src/cli/fleet/judge/judge.ts';
+import type { Picture } from '../../../src/cli/fleet/state/picture.ts';
+import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/state/replicas.ts';
+import { NOTHING_RETURNED } from '../../../src/cli/fleet/machines/returned-values.ts';
+import { PolicyDocument } from '../../../src/cli/policy/document.ts';
+import { PRODUCTION_FLEET, writeFleet } from './production-file.ts';
 
 export const rootOf = (epoch: number) => ({ ca_pubkey: '', k256_pubkey: `0${epoch}`, attestation: '' });
 export const held = (...states: string[]) =>

@@ -1,12 +1,12 @@
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { startPolicyService } from '../../../src/policy-service/policy-service.js';
-import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
-import { PracticeHost } from '../../../src/cli/dev/practice-host.js';
-import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.ts';
+import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.ts';
+import { PracticeHost } from '../../../src/cli/dev/practice-host.ts';
+import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.ts';
 
 export interface Practice {
   readonly directory: string;

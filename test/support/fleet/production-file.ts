@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import { POLICY_PINS } from '../deploy/policy-pins.js';
-import { OS_IMAGES } from '../machine/os-images.js';
+import { POLICY_PINS } from '../deploy/policy-pins.ts';
+import { OS_IMAGES } from '../machine/os-images.ts';
 
 export const PROVIDER = 'ab'.repeat(32);
 

@@ -2,17 +2,17 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect, onTestFinished } from 'vitest';
-import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
-import { allow, revoke } from '../../../src/cli/policy/command.js';
-import { loadPolicy } from '../../../src/cli/policy/edit.js';
-import { quoted } from '../../../src/cli/shell-word.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { DSTACK } from '../bin/command.js';
-import { restartableService } from '../kms/numbered-policy.js';
-import { tcpBalancer } from '../tcp-balancer.js';
-import { type ClientIdentity, TlsClient } from '../tls-client.js';
-import { APP, Operator, proofKeyOfApp } from './operator.js';
-import type { Practice } from './practice.js';
+import { attestedPair, machineOf } from '../../../src/cli/dev/clients.ts';
+import { allow, revoke } from '../../../src/cli/policy/command.ts';
+import { loadPolicy } from '../../../src/cli/policy/edit.ts';
+import { quoted } from '../../../src/cli/shell-word.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { DSTACK } from '../bin/command.ts';
+import { restartableService } from '../kms/numbered-policy.ts';
+import { tcpBalancer } from '../tcp-balancer.ts';
+import { type ClientIdentity, TlsClient } from '../tls-client.ts';
+import { APP, Operator, proofKeyOfApp } from './operator.ts';
+import type { Practice } from './practice.ts';
 
 const VERSIONS = { kept: 'a1'.repeat(32), first: 'b2'.repeat(32), second: 'c3'.repeat(32) };
 type Version = keyof typeof VERSIONS;

@@ -1,13 +1,13 @@
 // Situations for the planner, and the steps that it takes in them.
-import { type Code, finding } from '../../../src/cli/fleet/finding.js';
-import { keyOf, plan, type Rule } from '../../../src/cli/fleet/planner/plan.js';
-import { RULES } from '../../../src/cli/fleet/planner/rules.js';
-import { type Described, isHold, isStep, type Situation, type Step } from '../../../src/cli/fleet/planner/situation.js';
-import type { Edit } from '../../../src/cli/fleet/policy/change.js';
-import type { PolicyView, Wait } from '../../../src/cli/fleet/policy/policy.js';
-import { type Replica, serves } from '../../../src/cli/fleet/state/replicas.js';
-import type { ReplicaEntry } from '../../../src/cli/shared/fleet-file/entries.js';
-import { lost, replica, rootOf } from './pictures.js';
+import { type Code, finding } from '../../../src/cli/fleet/finding.ts';
+import { keyOf, plan, type Rule } from '../../../src/cli/fleet/planner/plan.ts';
+import { RULES } from '../../../src/cli/fleet/planner/rules.ts';
+import { type Described, isHold, isStep, type Situation, type Step } from '../../../src/cli/fleet/planner/situation.ts';
+import type { Edit } from '../../../src/cli/fleet/policy/change.ts';
+import type { PolicyView, Wait } from '../../../src/cli/fleet/policy/policy.ts';
+import { type Replica, serves } from '../../../src/cli/fleet/state/replicas.ts';
+import type { ReplicaEntry } from '../../../src/cli/shared/fleet-file/entries.ts';
+import { lost, replica, rootOf } from './pictures.ts';
 
 export const serving = (name: string): Replica => replica(name, { isAdopted: false, measurement: name });
 export const waiting = (name: string, pin: string | null = '00'): Replica => ({

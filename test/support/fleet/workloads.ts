@@ -3,14 +3,14 @@
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
-import type { Application } from '../../../src/cli/dev/workspace.js';
-import { versionName } from '../../../src/cli/fleet/apps/version-name.js';
-import { readApps } from '../../../src/cli/fleet/folder/apps.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { type ClientIdentity, TlsClient } from '../tls-client.js';
-import type { Operator } from './operator.js';
+import { attestedPair, machineOf } from '../../../src/cli/dev/clients.ts';
+import type { Application } from '../../../src/cli/dev/workspace.ts';
+import { versionName } from '../../../src/cli/fleet/apps/version-name.ts';
+import { readApps } from '../../../src/cli/fleet/folder/apps.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { type ClientIdentity, TlsClient } from '../tls-client.ts';
+import type { Operator } from './operator.ts';
 
 export const KEY = /^[0-9a-f]{64}$/;
 

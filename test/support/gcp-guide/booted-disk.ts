@@ -1,17 +1,17 @@
 // A machine on GCP whose vTPM and TDX registers both show the boot of a real disk.
-import { replayRtmr } from '../../../src/attestation/event-log/replay.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { ByteSource, digestsOf } from '../../../src/attestation/launch/image-files/byte-source.js';
-import { readGcpDisk } from '../../../src/attestation/launch/image-files/gcp-disk.js';
-import { registerOf, sha384 } from '../../../src/attestation/launch/sha384.js';
-import { readHex } from '../../../src/lib/encoding/hex.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import type { DevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
-import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.js';
-import { withVtpm } from '../attestation/with-vtpm.js';
-import { machineOf, SEED, type TestApp } from '../development-kms.js';
-import { smallDisk } from '../images/small-disk.js';
-import { plainAuthenticode, ukiOnDisk } from '../images/small-uki.js';
+import { replayRtmr } from '../../../src/attestation/event-log/replay.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { ByteSource, digestsOf } from '../../../src/attestation/launch/image-files/byte-source.ts';
+import { readGcpDisk } from '../../../src/attestation/launch/image-files/gcp-disk.ts';
+import { registerOf, sha384 } from '../../../src/attestation/launch/sha384.ts';
+import { readHex } from '../../../src/lib/encoding/hex.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import type { DevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.ts';
+import { withVtpm } from '../attestation/with-vtpm.ts';
+import { machineOf, SEED, type TestApp } from '../development-kms.ts';
+import { smallDisk } from '../images/small-disk.ts';
+import { plainAuthenticode, ukiOnDisk } from '../images/small-uki.ts';
 
 export interface Boot {
   /** The arguments of `smallDisk`. */

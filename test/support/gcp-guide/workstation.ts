@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { onTestFinished } from 'vitest';
-import { composeFile } from '../../../src/cli/fleet/machines/machine-files.js';
-import { readFleetFile } from '../../../src/cli/shared/fleet-file/fleet-file.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { DSTACK } from '../bin/command.js';
-import { filled } from '../deploy/filled-template.js';
-import { blocksOf, examplesOf } from '../page.js';
+import { composeFile } from '../../../src/cli/fleet/machines/machine-files.ts';
+import { readFleetFile } from '../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { DSTACK } from '../bin/command.ts';
+import { filled } from '../deploy/filled-template.ts';
+import { blocksOf, examplesOf } from '../page.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 export const GCP = 'docs/guides/gcp.md';

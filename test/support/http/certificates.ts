@@ -1,5 +1,5 @@
-import { certificate, extension, pem, testKey } from '../mini-ca.js';
-import type { CertificateOptions } from '../mini-ca.js';
+import { certificate, extension, pem, testKey } from '../mini-ca.ts';
+import type { CertificateOptions } from '../mini-ca.ts';
 
 export const temporaryCa = certificate({
   subject: 'Temporary CA',

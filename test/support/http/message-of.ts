@@ -1,5 +1,5 @@
 import type { Message } from '@bufbuild/protobuf';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
 
 /** A message as a plain object: without the type name, bytes as hex text. */
 export function plain(message: Message): Record<string, unknown> {

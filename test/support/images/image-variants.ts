@@ -1,4 +1,4 @@
-import { type ImageFiles, published, SMALL_IMAGE } from './small-image.js';
+import { type ImageFiles, published, SMALL_IMAGE } from './small-image.ts';
 
 export const METADATA = JSON.parse(Buffer.from(SMALL_IMAGE['metadata.json'] ?? []).toString()) as {
   readonly cmdline: string;

@@ -1,5 +1,5 @@
 import { brotliDecompressSync } from 'node:zlib';
-import { vector } from '../vectors.js';
+import { vector } from '../vectors.ts';
 
 /** A disk of test/vectors/images/gcp, which boots `ukiOnDisk(stubVersion)`. */
 export function smallDisk(name = 'fat12', stubVersion = '257'): Buffer {

@@ -1,17 +1,17 @@
 // Guests that booted the small image, and carry its measurement document in their VM configuration.
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
-import { bootedMachine } from '../attestation/booted-machine.js';
-import { clock, SEED, testApp } from '../development-kms.js';
-import { unhex, vector, vectorJson } from '../vectors.js';
-import { hashOf, SMALL_IMAGE } from './small-image.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.ts';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.ts';
+import { bootedMachine } from '../attestation/booted-machine.ts';
+import { clock, SEED, testApp } from '../development-kms.ts';
+import { unhex, vector, vectorJson } from '../vectors.ts';
+import { hashOf, SMALL_IMAGE } from './small-image.ts';
 
 const SNP_MEASUREMENT_OFFSET = 0x90;
 const shape = { os_image_hash: hashOf(SMALL_IMAGE), cpu_count: 2, memory_size: 2 ** 31, qemu_version: '8.2.2' };

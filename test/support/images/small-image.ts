@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { onTestFinished } from 'vitest';
-import { type FakeServer, startFakeServer } from '../http-fake.js';
-import { tarOf } from '../tar.js';
-import { vector } from '../vectors.js';
+import { type FakeServer, startFakeServer } from '../http-fake.ts';
+import { tarOf } from '../tar.ts';
+import { vector } from '../vectors.ts';
 
 export type ImageFiles = Readonly<Record<string, Uint8Array>>;
 

@@ -1,7 +1,7 @@
-import { type Log, SILENT } from '../../../src/lib/log/log.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { attestedClient, clock } from '../development-kms.js';
-import { Replica, STANDALONE } from '../kms/replica.js';
+import { type Log, SILENT } from '../../../src/lib/log/log.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { attestedClient, clock } from '../development-kms.ts';
+import { Replica, STANDALONE } from '../kms/replica.ts';
 
 /** A KMS whose policy allows everybody, so that only its own verification can refuse. @returns its port */
 export async function verifyingKms(

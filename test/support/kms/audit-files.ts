@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import type { CommandOutput, ExitStatus } from '../../../src/cli/command-result.js';
-import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
-import { newDirectory } from './audit-log.js';
+import type { CommandOutput, ExitStatus } from '../../../src/cli/command-result.ts';
+import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.ts';
+import { newDirectory } from './audit-log.ts';
 
 export const FIRST_FILE = 'audit-000000000000001.jsonl';
 

@@ -1,32 +1,32 @@
-import { STRICT_POLICY, type AppraisalPolicy } from '../../../src/attestation/appraisal/policy.js';
-import type { CollateralGetter } from '../../../src/attestation/collateral.js';
+import { STRICT_POLICY, type AppraisalPolicy } from '../../../src/attestation/appraisal/policy.ts';
+import type { CollateralGetter } from '../../../src/attestation/collateral.ts';
 import {
   type AttestationVerifier,
   createAttestationVerifier,
-} from '../../../src/attestation/evidence/attestation-verifier.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { recordedCertificates } from '../../../src/attestation/recorded-certificates.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { DstackError } from '../../../src/lib/errors/base.js';
-import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { ReleaseRules } from '../../../src/kms/admission/admit.js';
-import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
-import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
-import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self/self-authorization.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { snpLaunchDigest } from '../../../src/simulator/snp/snp-machine.js';
-import { createDevelopmentSnp, type DevelopmentSnpOptions } from '../../../src/simulator/snp/snp-platform.js';
-import type { TcbVerdict } from '../../../src/simulator/tdx/tdx-collateral.js';
-import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx/tdx-platform.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { machineNamed } from '../any-platform.js';
+} from '../../../src/attestation/evidence/attestation-verifier.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { recordedCertificates } from '../../../src/attestation/recorded-certificates.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { DstackError } from '../../../src/lib/errors/base.ts';
+import { PolicyError } from '../../../src/lib/errors/policy-error.ts';
+import type { ReleaseRules } from '../../../src/kms/admission/admit.ts';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.ts';
+import { OwnVerdict } from '../../../src/kms/self/own-verdict.ts';
+import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self/self-authorization.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.ts';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { snpLaunchDigest } from '../../../src/simulator/snp/snp-machine.ts';
+import { createDevelopmentSnp, type DevelopmentSnpOptions } from '../../../src/simulator/snp/snp-platform.ts';
+import type { TcbVerdict } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx/tdx-platform.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { machineNamed } from '../any-platform.ts';
 import {
   clock,
   enclaveOf,
@@ -37,9 +37,9 @@ import {
   SEED,
   type TestApp,
   testApp,
-} from '../development-kms.js';
-import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from './gates.js';
-import { unguarded } from './unguarded.js';
+} from '../development-kms.ts';
+import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from './gates.ts';
+import { unguarded } from './unguarded.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 

@@ -1,5 +1,5 @@
-import { type KmsConfig, parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { mergeDocuments, valueAt } from '../../../src/lib/config/merge.js';
+import { type KmsConfig, parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { mergeDocuments, valueAt } from '../../../src/lib/config/merge.ts';
 
 const REQUIRED = {
   admin: { auth_token_hash: 'ab'.repeat(32) },

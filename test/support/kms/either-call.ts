@@ -1,9 +1,9 @@
 import { create, type DescMethodUnary } from '@bufbuild/protobuf';
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { type AdminCall, type AdminPlace, createAdminCall } from '../../../src/cli/shared/admin/admin-client.js';
-import { decodeResponse, encodeRequest, sentJson } from '../../../src/cli/shared/admin/prpc-messages.js';
-import { decodePrpcJson } from '../../../src/http/prpc/decode-json.js';
-import { encodePrpcJson } from '../../../src/http/prpc/encode-json.js';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { type AdminCall, type AdminPlace, createAdminCall } from '../../../src/cli/shared/admin/admin-client.ts';
+import { decodeResponse, encodeRequest, sentJson } from '../../../src/cli/shared/admin/prpc-messages.ts';
+import { decodePrpcJson } from '../../../src/http/prpc/decode-json.ts';
+import { encodePrpcJson } from '../../../src/http/prpc/encode-json.ts';
 
 /** A call of Admin as it is on the wire: a method's name, and JSON both ways. */
 export type JsonCall = (

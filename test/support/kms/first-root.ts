@@ -3,13 +3,13 @@
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { createOnboarding } from '../../../src/app/kms/onboard-mode.js';
-import { createKmsServices, type KmsOverrides } from '../../../src/app/kms/services.js';
-import type { KmsConfig } from '../../../src/kms/config/kms-config.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import type { Workspace } from '../development-kms.js';
-import { post } from './onboard-client.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.ts';
+import { createOnboarding } from '../../../src/app/kms/onboard-mode.ts';
+import { createKmsServices, type KmsOverrides } from '../../../src/app/kms/services.ts';
+import type { KmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import type { Workspace } from '../development-kms.ts';
+import { post } from './onboard-client.ts';
 
 export function hasApplications({ policyFile }: Workspace): boolean {
   return existsSync(policyFile) && /"apps":\s*\{\s*"/.test(readFileSync(policyFile, 'utf8'));

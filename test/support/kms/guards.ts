@@ -1,10 +1,10 @@
-import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
-import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
-import { EpochGuard, type PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
-import type { ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
-import type { Keyring } from '../../../src/kms/keys/keyring.js';
-import { AppFollower } from '../../../src/kms/rotation/app-follower.js';
-import { SILENT } from '../../../src/lib/log/log.js';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.ts';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.ts';
+import { EpochGuard, type PeerRecords } from '../../../src/kms/epochs/epoch-guard.ts';
+import type { ServedEpochs } from '../../../src/kms/epochs/served-epochs.ts';
+import type { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { AppFollower } from '../../../src/kms/rotation/app-follower.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
 
 const NO_PEERS: PeerRecords = { recordOf: () => ({ appEpoch: 0 }), settled: async () => {} };
 

@@ -1,18 +1,18 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
-import type { CurrentEpochs } from '../../../src/kms/authorization/app-authorizer.js';
-import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
-import { LiveKeyring } from '../../../src/kms/epochs/live-keyring.js';
-import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
-import type { ServedRecord } from '../../../src/kms/keys/stored-epochs.js';
-import { type ServedRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
-import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import type { RootKeys } from '../../../src/kms/keys/root-keys.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.js';
-import { NOW } from '../development-kms.js';
-import { tdx } from './callers.js';
+import type { CurrentEpochs } from '../../../src/kms/authorization/app-authorizer.ts';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.ts';
+import { LiveKeyring } from '../../../src/kms/epochs/live-keyring.ts';
+import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.ts';
+import type { ServedRecord } from '../../../src/kms/keys/stored-epochs.ts';
+import { type ServedRoots, serveRoots } from '../../../src/kms/epochs/served-roots.ts';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.ts';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import type { RootKeys } from '../../../src/kms/keys/root-keys.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.ts';
+import { NOW } from '../development-kms.ts';
+import { tdx } from './callers.ts';
 
 /** Made once: no test reads its report data, and each quote costs a signature. */
 const attestation = await tdx().attest(new Uint8Array(64));

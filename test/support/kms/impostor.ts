@@ -3,15 +3,15 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { onTestFinished } from 'vitest';
-import { attestationIn } from '../../../src/kms/keys/rpc-certificate.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueKmsRpc } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { NOW } from '../development-kms.js';
-import { TlsClient } from '../tls-client.js';
-import type { Replica } from './replica.js';
+import { attestationIn } from '../../../src/kms/keys/rpc-certificate.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueKmsRpc } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { NOW } from '../development-kms.ts';
+import { TlsClient } from '../tls-client.ts';
+import type { Replica } from './replica.ts';
 
 export type Json = Record<string, unknown>;
 

@@ -5,13 +5,13 @@ import { createSecureServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { SEED } from '../development-kms.js';
-import { agentDirectory, call } from '../running-agent.js';
-import { Replica } from './replica.js';
-import { verifier } from './rotation.js';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.ts';
+import { sha256 } from '../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { SEED } from '../development-kms.ts';
+import { agentDirectory, call } from '../running-agent.ts';
+import { Replica } from './replica.ts';
+import { verifier } from './rotation.ts';
 
 /** The first replica is `localhost`, and does not know this name. */
 export const LATER_NAME = '127.0.0.1';

@@ -1,13 +1,13 @@
 // A KMS under a numbered policy, which is its own file, a served file or a database.
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished } from 'vitest';
-import { startPolicyService } from '../../../src/policy-service/policy-service.js';
-import { editPolicy } from '../../../src/cli/policy/edit.js';
-import { renumber } from '../../../src/cli/policy/renumber.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { testApp } from '../development-kms.js';
-import { Replica, replicaWorkspace } from './replica.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.ts';
+import { editPolicy } from '../../../src/cli/policy/edit.ts';
+import { renumber } from '../../../src/cli/policy/renumber.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { testApp } from '../development-kms.ts';
+import { Replica, replicaWorkspace } from './replica.ts';
 
 export const SETTLED = { timeout: 20_000, interval: 100 };
 export const [KEPT, REVOKED] = [testApp('kept'), testApp('revoked')];

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import { IMAGE, type TestApp, type Workspace } from '../development-kms.js';
-import { portOf } from '../recorded-kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import { IMAGE, type TestApp, type Workspace } from '../development-kms.ts';
+import { portOf } from '../recorded-kms.ts';
 
 /** Calls Onboard over plain HTTP. */
 export const post = async (

@@ -1,5 +1,5 @@
-import { Peer } from '../../../src/kms/replicas/peer.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { Peer } from '../../../src/kms/replicas/peer.ts';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.ts';
 
 /** A peer with which no epochs are exchanged, and which answers every call with this JSON. */
 export function peerWithMeta(meta: () => unknown): Peer {

@@ -1,9 +1,9 @@
 import { hkdfSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { ProofEpochs, ProofKey } from '../../../src/lib/crypto/key-proof.js';
-import { uint32 } from '../../../src/lib/encoding/bytes.js';
-import type { TestApp, Workspace } from '../development-kms.js';
+import type { ProofEpochs, ProofKey } from '../../../src/lib/crypto/key-proof.ts';
+import { uint32 } from '../../../src/lib/encoding/bytes.ts';
+import type { TestApp, Workspace } from '../development-kms.ts';
 
 const derive = (key: Uint8Array, info: Uint8Array): Buffer => Buffer.from(hkdfSync('sha256', key, 'RATLS', info, 32));
 

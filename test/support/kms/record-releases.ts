@@ -1,13 +1,13 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
-import { AuditLog } from '../../../src/kms/audit/audit-log.js';
-import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.js';
-import { lockIfPossible } from '../../../src/kms/store/open-key-store.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { releaseOf } from './audit-log.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { SegmentFiles } from '../../../src/kms/audit/segment-files.ts';
+import { AuditLog } from '../../../src/kms/audit/audit-log.ts';
+import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.ts';
+import { lockIfPossible } from '../../../src/kms/store/open-key-store.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { releaseOf } from './audit-log.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
 import { randomBytes } from 'node:crypto';
 
 /** Adds releases to the log of a stopped KMS with files of 1 MiB, or as many as it takes. @returns the root */

@@ -1,14 +1,14 @@
 // A well-formed call of each method that gives away a key, a certificate or a token.
 import { randomBytes } from 'node:crypto';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.js';
-import { makeProof, type ProofKey } from '../../../src/lib/crypto/key-proof.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
-import { signCsr } from '../../../src/lib/x509/csr.js';
-import { LAST_SECOND } from '../../../src/lib/x509/validity.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.ts';
+import { makeProof, type ProofKey } from '../../../src/lib/crypto/key-proof.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { svidReportData } from '../../../src/lib/crypto/svid-report-data.ts';
+import { signCsr } from '../../../src/lib/x509/csr.ts';
+import { LAST_SECOND } from '../../../src/lib/x509/validity.ts';
 
 export interface Asker {
   /** Makes the evidence in a request, given the report data; null to send none. */

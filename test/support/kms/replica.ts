@@ -3,14 +3,14 @@ import { cpSync, lstatSync, readdirSync, readFileSync, renameSync, rmSync, write
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import type { KmsOverrides } from '../../../src/app/kms/services.js';
-import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
-import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
-import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { cleanups } from '../cleanups.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import type { KmsOverrides } from '../../../src/app/kms/services.ts';
+import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.ts';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.ts';
+import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.ts';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { cleanups } from '../cleanups.ts';
 import {
   attestedClient,
   clock,
@@ -20,14 +20,14 @@ import {
   machineOf,
   type TestApp,
   type Workspace,
-} from '../development-kms.js';
-import { type KmsProcess, runKms } from '../kms-process.js';
-import { portOf } from '../recorded-kms.js';
-import { eitherCall, type JsonCall } from './either-call.js';
-import { bootstrapFirst, createRootedKms, hasApplications, makeFirstRoot } from './first-root.js';
-import { post, register, serving } from './onboard-client.js';
-import { fileGovernance, type Governance, type ListedRoot } from './rotation.js';
-import { withRemedies } from '../../../src/cli/remedies.js';
+} from '../development-kms.ts';
+import { type KmsProcess, runKms } from '../kms-process.ts';
+import { portOf } from '../recorded-kms.ts';
+import { eitherCall, type JsonCall } from './either-call.ts';
+import { bootstrapFirst, createRootedKms, hasApplications, makeFirstRoot } from './first-root.ts';
+import { post, register, serving } from './onboard-client.ts';
+import { fileGovernance, type Governance, type ListedRoot } from './rotation.ts';
+import { withRemedies } from '../../../src/cli/remedies.ts';
 
 /** Called by `stopAll`. */
 export const stops: (() => Promise<unknown>)[] = [];

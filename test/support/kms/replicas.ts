@@ -1,9 +1,9 @@
 // Shorthands for tests that hold the app of a `Replica` and drive it themselves. `stopAll` leaves their files.
-import type { KmsApp } from '../../../src/app/kms/kms.js';
-import type { TestApp, Workspace } from '../development-kms.js';
-import { Replica, replicaWorkspace, stops } from './replica.js';
+import type { KmsApp } from '../../../src/app/kms/kms.ts';
+import type { TestApp, Workspace } from '../development-kms.ts';
+import { Replica, replicaWorkspace, stops } from './replica.ts';
 
-export { stopAll, stops, unattended } from './replica.js';
+export { stopAll, stops, unattended } from './replica.ts';
 
 const onboarding = (core: Record<string, unknown>, apps: readonly TestApp[]): Promise<Replica> =>
   Replica.onboarding(apps, { core, workspace: replicaWorkspace(), endsWith: stops });

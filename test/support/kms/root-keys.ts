@@ -1,9 +1,9 @@
-import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { RootKeys } from '../../../src/kms/keys/root-keys.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRootCa } from '../../../src/lib/x509/profiles.js';
+import { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import type { RootKeys } from '../../../src/kms/keys/root-keys.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRootCa } from '../../../src/lib/x509/profiles.ts';
 
 // spec/key-release.md section 8.
 const P256 = 'f57527cea4ab7ffb49af99b158cdc0e3ec06398f528349ea236b7d2afe19cec1';

@@ -1,19 +1,19 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { expect, onTestFinished } from 'vitest';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { proveWith } from '../../../src/client/prove.js';
-import type { ProofKey } from '../../../src/lib/crypto/key-proof.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki, developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
-import { startTestChain } from '../chain/test-chain.js';
-import { clock, machineOf, NOW, SEED, type TestApp, type Workspace } from '../development-kms.js';
-import { callAdmin } from './admin-client.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { proveWith } from '../../../src/client/prove.ts';
+import type { ProofKey } from '../../../src/lib/crypto/key-proof.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki, developmentPpid } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { startTestChain } from '../chain/test-chain.ts';
+import { clock, machineOf, NOW, SEED, type TestApp, type Workspace } from '../development-kms.ts';
+import { callAdmin } from './admin-client.ts';
 
 export type ListedRoot = Readonly<
   Record<'state' | 'ca_pubkey' | 'k256_pubkey' | 'chain_hash' | 'attestation', string>

@@ -1,7 +1,7 @@
-import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
-import type { ReleasePolicy } from '../../../src/kms/epochs/release-policy.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.ts';
+import type { ReleasePolicy } from '../../../src/kms/epochs/release-policy.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.ts';
 import { randomBytes } from 'node:crypto';
 
 const keyring = new Keyring([generateRootKeys(randomBytes, 1_800_000_000)], 0);

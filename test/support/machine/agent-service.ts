@@ -1,9 +1,9 @@
 // Our agent's container, as docs/guides/agent-container.md adds it to an application.
 import { parse } from 'yaml';
-import { AGENT_SERVICE, agentService } from '../../../src/cli/shared/compose/agent-service.js';
-import { CHECKOUT } from './laptop.js';
-import { type Machine, REGISTRY } from './machine.js';
-import { VENDOR_FOLDER, VENDOR_SETTINGS } from './vendors.js';
+import { AGENT_SERVICE, agentService } from '../../../src/cli/shared/compose/agent-service.ts';
+import { CHECKOUT } from './laptop.ts';
+import { type Machine, REGISTRY } from './machine.ts';
+import { VENDOR_FOLDER, VENDOR_SETTINGS } from './vendors.ts';
 
 const TAG = `docker://${REGISTRY}/${AGENT_SERVICE}:1`;
 

@@ -4,12 +4,12 @@ import { readFile } from 'node:fs/promises';
 import { createServer as createHttpsServer } from 'node:https';
 import { createServer, type Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import { archiveOf } from '../images/small-image.js';
-import type { Guest } from './guest.js';
-import { SITE_ADDRESS, SITE_TLS } from './machine.js';
-import { OS_IMAGES } from './os-images.js';
-import { decide, type Policy } from './policy-service.js';
-import { forward } from './vmm.js';
+import { archiveOf } from '../images/small-image.ts';
+import type { Guest } from './guest.ts';
+import { SITE_ADDRESS, SITE_TLS } from './machine.ts';
+import { OS_IMAGES } from './os-images.ts';
+import { decide, type Policy } from './policy-service.ts';
+import { forward } from './vmm.ts';
 
 export const IMAGE_URL = 'https://images.example.com/{OS_IMAGE_HASH}.tar.gz';
 

@@ -3,9 +3,9 @@ import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:https';
 import { json } from 'node:stream/consumers';
 import type { TLSSocket } from 'node:tls';
-import type { Guest } from './guest.js';
-import { extensionOf, peerChain, verifyChain } from './guest/webpki.js';
-import { SITE_ADDRESS } from './machine.js';
+import type { Guest } from './guest.ts';
+import { extensionOf, peerChain, verifyChain } from './guest/webpki.ts';
+import { SITE_ADDRESS } from './machine.ts';
 
 export const GATEWAY_URL = 'https://gateway.example.com:9202';
 

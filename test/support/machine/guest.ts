@@ -5,15 +5,15 @@ import { type IncomingMessage, request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import { stringify } from 'smol-toml';
-import { configDigestV2 } from '../../../src/attestation/launch/config-id.js';
-import { agentTrustFiles } from './agent-service.js';
-import { GATEWAY_URL } from './gateway.js';
-import { mrConfigDocument } from './guest/formats.js';
-import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.js';
-import { type Host, newHost } from './host.js';
-import { type Additions, Machine, type MachineOptions } from './machine.js';
-import { OS_IMAGES, type OsImageName, type Shape, vmConfigs } from './os-images.js';
-import { VENDOR_SETTINGS, vendorFiles } from './vendors.js';
+import { configDigestV2 } from '../../../src/attestation/launch/config-id.ts';
+import { agentTrustFiles } from './agent-service.ts';
+import { GATEWAY_URL } from './gateway.ts';
+import { mrConfigDocument } from './guest/formats.ts';
+import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.ts';
+import { type Host, newHost } from './host.ts';
+import { type Additions, Machine, type MachineOptions } from './machine.ts';
+import { OS_IMAGES, type OsImageName, type Shape, vmConfigs } from './os-images.ts';
+import { VENDOR_SETTINGS, vendorFiles } from './vendors.ts';
 
 const checkout = resolve(import.meta.dirname, '../../..');
 /** The agent's API for the host. It is not on vsock, which a network namespace is not known to confine. */

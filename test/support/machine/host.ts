@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
+import { LOCAL_KEY_PROVIDER } from './guest/launch.ts';
 
 /** A physical TDX machine. Its guests meet a change at their next boot. docs/reference/hosts.md says what each does. */
 export interface Host {

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
-import { cborBytes, cborUint } from '../../../src/lib/encoding/cbor-write.js';
-import { record } from '../../../src/simulator/os-image.js';
-import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.js';
-import { kernelImageOf, type Launch } from './guest/launch.js';
+import { cborBytes, cborUint } from '../../../src/lib/encoding/cbor-write.ts';
+import { record } from '../../../src/simulator/os-image.ts';
+import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.ts';
+import { kernelImageOf, type Launch } from './guest/launch.ts';
 
 /** An OS image as its publisher ships it. Its files are too small to boot, but are measured like real ones. */
 export interface OsImage extends Pick<Launch, 'release' | 'agent' | 'kernelImage'> {

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { postgresProgram } from '../../../bench/postgres-server.js';
+import { postgresProgram } from '../../../bench/postgres-server.ts';
 import { USER } from './enter.ts';
 
 /** What the public image documents: on an empty data folder it makes the database, and runs the initial scripts in their order. */

@@ -1,8 +1,8 @@
 // Several applications under `dstack dev --up` on a laptop, as docs/guides/agent-container.md rehearses them.
 import { once } from 'node:events';
 import { expect } from 'vitest';
-import { eventually } from '../cluster/programs.js';
-import type { Machine } from './machine.js';
+import { eventually } from '../cluster/programs.ts';
+import type { Machine } from './machine.ts';
 
 /** In seconds. An agent renews after half of it. */
 const SVID_LIFETIME = 20;

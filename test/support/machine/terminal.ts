@@ -1,6 +1,6 @@
 import { expect } from 'vitest';
-import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
-import type { Machine } from './machine.js';
+import { blocksOf, examplesOf, patternOf, Shell } from '../page.ts';
+import type { Machine } from './machine.ts';
 
 /** One terminal of the laptop. */
 export interface Terminal {

@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs';
-import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentRootFiles } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { gcpBoot, measured } from '../native/fuse/firmware-log.js';
-import { seed } from '../native/fuse/machine.js';
-import { SITE_TLS } from './machine.js';
+import { replayPcr } from '../../../src/attestation/tpm/pcrs.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { developmentRootFiles } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { gcpBoot, measured } from '../native/fuse/firmware-log.ts';
+import { seed } from '../native/fuse/machine.ts';
+import { SITE_TLS } from './machine.ts';
 
 // All that differs from production: whoever verifies evidence trusts the simulated hardware's roots, and has its collateral.
 

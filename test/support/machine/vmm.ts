@@ -4,11 +4,11 @@ import { createServer as createHttpServer, type IncomingMessage } from 'node:htt
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Guest } from './guest.js';
-import type { Launch } from './guest/launch.js';
-import { type Host, newHost } from './host.js';
-import { SITE_ADDRESS } from './machine.js';
-import { OS_IMAGES, type OsImageName } from './os-images.js';
+import { Guest } from './guest.ts';
+import type { Launch } from './guest/launch.ts';
+import { type Host, newHost } from './host.ts';
+import { SITE_ADDRESS } from './machine.ts';
+import { OS_IMAGES, type OsImageName } from './os-images.ts';
 
 export const VMM_TOKEN = 'token-of-the-vmm';
 

@@ -1,12 +1,12 @@
 // TLS to a replica, with certificate paths built as upstream's programs build them.
 import type { X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
-import { verifyP256 } from '../../../src/lib/crypto/p256.js';
-import { equalBytes } from '../../../src/lib/encoding/bytes.js';
-import { type Certificate, parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { pathConstraintsOf } from '../../../src/lib/x509/path-constraints.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { type Message, openSession, type SessionClient } from '../session-client.js';
+import { verifyP256 } from '../../../src/lib/crypto/p256.ts';
+import { equalBytes } from '../../../src/lib/encoding/bytes.ts';
+import { type Certificate, parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { pathConstraintsOf } from '../../../src/lib/x509/path-constraints.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { type Message, openSession, type SessionClient } from '../session-client.ts';
 
 /** Why a guest or the gateway does not go on. Any other error is a fault of the test. */
 export class Stopped extends Error {}

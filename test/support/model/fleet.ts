@@ -2,19 +2,19 @@
 import { randomBytes } from 'node:crypto';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect } from 'vitest';
-import { ownShare } from '../../../src/cli/kms/backup/inputs.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { readBackup } from '../../../src/kms/backup/backup-file.js';
-import { openBackup } from '../../../src/kms/backup/seal.js';
-import { encryptShare } from '../../../src/kms/backup/share-transport.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { NOW } from '../development-kms.js';
-import { keyDirectory } from '../key-directory.js';
-import { post } from '../kms/onboard-client.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { connected, type Connection, demand, USUAL_HOST } from './connection.js';
-import { Machine } from './machine.js';
-import { type Entry, type Floor, Member, oldestRoot, type Policy, verifyWithoutThreads, versionOf } from './member.js';
+import { ownShare } from '../../../src/cli/kms/backup/inputs.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { readBackup } from '../../../src/kms/backup/backup-file.ts';
+import { openBackup } from '../../../src/kms/backup/seal.ts';
+import { encryptShare } from '../../../src/kms/backup/share-transport.ts';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.ts';
+import { NOW } from '../development-kms.ts';
+import { keyDirectory } from '../key-directory.ts';
+import { post } from '../kms/onboard-client.ts';
+import { sparePort } from '../../../src/cli/dev/free-port.ts';
+import { connected, type Connection, demand, USUAL_HOST } from './connection.ts';
+import { Machine } from './machine.ts';
+import { type Entry, type Floor, Member, oldestRoot, type Policy, verifyWithoutThreads, versionOf } from './member.ts';
 
 const IDENTITIES = [await generateX25519Identity(), await generateX25519Identity()];
 export const HOLDERS = await Promise.all(

@@ -1,18 +1,18 @@
 // One deployed version of an application, booted as upstream's flows do it (notes/epochs.md sections 6.2, 13 and 14).
-import type { EpochOptions } from '../../../src/client/key-epochs.js';
-import type { KmsClient } from '../../../src/client/kms-client.js';
-import { type ProofKey, proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { x25519PublicKey } from '../../../src/lib/crypto/x25519.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { DstackError, messageChain } from '../../../src/lib/errors/base.js';
-import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import type { CertificateIssuer } from '../../../src/lib/x509/issue.js';
-import { clientOn } from '../kms/rotation.js';
-import type { Message } from '../session-client.js';
-import { certificateOf, type Chain, connected, demand, leadsTo, Stopped } from './connection.js';
-import { appIdOf, Machine, type Subject } from './machine.js';
+import type { EpochOptions } from '../../../src/client/key-epochs.ts';
+import type { KmsClient } from '../../../src/client/kms-client.ts';
+import { type ProofKey, proofKeyOf } from '../../../src/lib/crypto/key-proof.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { x25519PublicKey } from '../../../src/lib/crypto/x25519.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { DstackError, messageChain } from '../../../src/lib/errors/base.ts';
+import type { Certificate } from '../../../src/lib/x509/certificate.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import type { CertificateIssuer } from '../../../src/lib/x509/issue.ts';
+import { clientOn } from '../kms/rotation.ts';
+import type { Message } from '../session-client.ts';
+import { certificateOf, type Chain, connected, demand, leadsTo, Stopped } from './connection.ts';
+import { appIdOf, Machine, type Subject } from './machine.ts';
 
 /**
  * - `F1`, before dstack 0.6.4, takes its anchor from GetTempCaCert, and knows no epochs.

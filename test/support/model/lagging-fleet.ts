@@ -3,13 +3,13 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect } from 'vitest';
-import { startPolicyService } from '../../../src/policy-service/policy-service.js';
-import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
-import { leakedEpochIn, NO_LEAK } from '../../../src/kms/epochs/app-leak.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { attestedClient, machineOf, testApp } from '../development-kms.js';
-import { Replica, stops } from '../kms/replica.js';
-import { verifyWithoutThreads } from './member.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.ts';
+import { rollBackEpoch } from '../../../src/cli/kms/epochs.ts';
+import { leakedEpochIn, NO_LEAK } from '../../../src/kms/epochs/app-leak.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { attestedClient, machineOf, testApp } from '../development-kms.ts';
+import { Replica, stops } from '../kms/replica.ts';
+import { verifyWithoutThreads } from './member.ts';
 
 const APP = testApp('lagging');
 export const ID = hex(APP.appId);

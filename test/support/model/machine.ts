@@ -1,22 +1,22 @@
 // A simulated TDX machine at one point of its boot, and the keys that it attests.
 import { randomBytes } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
-import { makeProof, type ProofKey } from '../../../src/lib/crypto/key-proof.js';
-import { type P256Key, randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
-import { signCsr } from '../../../src/lib/x509/csr.js';
-import type { CertificateIssuer } from '../../../src/lib/x509/issue.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRaClient, RA_CLIENT_NAME } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { bootEvents, type DevelopmentApp } from '../../../src/simulator/boot-events.js';
-import { machineOf, NOW, testApp } from '../development-kms.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../../../src/attestation/wire/strip.ts';
+import { makeProof, type ProofKey } from '../../../src/lib/crypto/key-proof.ts';
+import { type P256Key, randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { issuerOf } from '../../../src/lib/x509/certificate-authority.ts';
+import { signCsr } from '../../../src/lib/x509/csr.ts';
+import type { CertificateIssuer } from '../../../src/lib/x509/issue.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRaClient, RA_CLIENT_NAME } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { bootEvents, type DevelopmentApp } from '../../../src/simulator/boot-events.ts';
+import { machineOf, NOW, testApp } from '../development-kms.ts';
 
 export const INSTANCE_ID = Buffer.alloc(20, 0x10);
 export const appIdOf = (app: string): string => hex(testApp(app).appId);

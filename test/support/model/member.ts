@@ -2,17 +2,17 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { vi } from 'vitest';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import * as pool from '../../../src/verifier/pool/threaded-verifier.js';
-import { IMAGE, testApp } from '../development-kms.js';
-import { type AdminAnswer, callAdmin } from '../kms/admin-client.js';
-import { Replica } from '../kms/replica.js';
-import { appIdOf, Machine } from './machine.js';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import * as pool from '../../../src/verifier/pool/threaded-verifier.ts';
+import { IMAGE, testApp } from '../development-kms.ts';
+import { type AdminAnswer, callAdmin } from '../kms/admin-client.ts';
+import { Replica } from '../kms/replica.ts';
+import { appIdOf, Machine } from './machine.ts';
 
 export const ADMIN_TOKEN = 'token-of-the-modelled-replicas';
 export const versionOf = (app: string, serial = 0): string => hex(testApp(`${app} ${serial}`).composeHash);

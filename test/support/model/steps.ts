@@ -2,14 +2,14 @@
 // A number names a replica. `reader` is the one replica that gets a new policy file, or null for all.
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect } from 'vitest';
-import type { Epochs } from '../kms/replica.js';
-import { failureOf, hostOfRoot } from './connection.js';
-import { PROBE } from './fleet.js';
-import { Guest } from './guest.js';
-import { appIdOf } from './machine.js';
-import { type Entry, type Member, oldestRoot, versionOf } from './member.js';
-import { rootsUpTo } from './thief.js';
-import type { World } from './world.js';
+import type { Epochs } from '../kms/replica.ts';
+import { failureOf, hostOfRoot } from './connection.ts';
+import { PROBE } from './fleet.ts';
+import { Guest } from './guest.ts';
+import { appIdOf } from './machine.ts';
+import { type Entry, type Member, oldestRoot, versionOf } from './member.ts';
+import { rootsUpTo } from './thief.ts';
+import type { World } from './world.ts';
 
 type Reader = number | null;
 

@@ -2,22 +2,22 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { readBackup } from '../../../src/kms/backup/backup-file.js';
-import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
-import { attestationIn } from '../../../src/kms/keys/rpc-certificate.js';
-import { p256ChildKey, verifyP256 } from '../../../src/lib/crypto/p256.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { testApp } from '../development-kms.js';
-import { RELEASING, type ReleasingMethod } from '../kms/releasing-methods.js';
-import { sessionEvidence } from '../session-client.js';
-import { certificateOf, connected, type Connection, failureOf, hostOfRoot, USUAL_HOST } from './connection.js';
-import { HOLDERS } from './fleet.js';
-import { type Instance, type Keys, keysIn, proofKeyIn } from './guest.js';
-import { Credential, INSTANCE_ID, type Machine } from './machine.js';
-import { ADMIN_TOKEN, type Member, oldestRoot, type Policy } from './member.js';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { readBackup } from '../../../src/kms/backup/backup-file.ts';
+import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.ts';
+import { attestationIn } from '../../../src/kms/keys/rpc-certificate.ts';
+import { p256ChildKey, verifyP256 } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { K256Key } from '../../../src/lib/crypto/sign-message.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { testApp } from '../development-kms.ts';
+import { RELEASING, type ReleasingMethod } from '../kms/releasing-methods.ts';
+import { sessionEvidence } from '../session-client.ts';
+import { certificateOf, connected, type Connection, failureOf, hostOfRoot, USUAL_HOST } from './connection.ts';
+import { HOLDERS } from './fleet.ts';
+import { type Instance, type Keys, keysIn, proofKeyIn } from './guest.ts';
+import { Credential, INSTANCE_ID, type Machine } from './machine.ts';
+import { ADMIN_TOKEN, type Member, oldestRoot, type Policy } from './member.ts';
 
 /** A root, or something of one application under it. */
 export interface Secret {

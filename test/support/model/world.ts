@@ -1,13 +1,13 @@
 // A fleet with guests, their gateway and a thief. `advised` and `check` hold the invariants about them.
 import { expect } from 'vitest';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { DSTACK_OID } from '../../../src/lib/x509/oids.js';
-import { type Chain, demand, failureOf, leadsTo, USUAL_HOST } from './connection.js';
-import { Fleet } from './fleet.js';
-import { type Flow, Guest, type Instance } from './guest.js';
-import { type Entry, versionOf } from './member.js';
-import { rootsUpTo, type Secret, Thief } from './thief.js';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import type { Certificate } from '../../../src/lib/x509/certificate.ts';
+import { DSTACK_OID } from '../../../src/lib/x509/oids.ts';
+import { type Chain, demand, failureOf, leadsTo, USUAL_HOST } from './connection.ts';
+import { Fleet } from './fleet.ts';
+import { type Flow, Guest, type Instance } from './guest.ts';
+import { type Entry, versionOf } from './member.ts';
+import { rootsUpTo, type Secret, Thief } from './thief.ts';
 
 /** The applications by name. The one named `gateway` is the gateway of the others. */
 export type Cast = Readonly<Record<string, Flow | `${Flow} without a pin`>>;

@@ -3,8 +3,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import { defaultAddonPath } from '../../../src/native/addon-path.js';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.ts';
+import { defaultAddonPath } from '../../../src/native/addon-path.ts';
 
 /** The addon itself, without the loader's conversion of errors. */
 export const addon = createRequire(import.meta.url)(defaultAddonPath()) as Readonly<

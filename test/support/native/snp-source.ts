@@ -1,19 +1,19 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
-import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
-import { createSnpEvidenceSource, SNP_TIMES, type SnpDeviceOptions } from '../../../src/attester/snp-device.js';
-import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { loadNative } from '../../../src/native/loader.js';
-import { mrConfigDocument } from '../../../src/simulator/snp/snp-platform.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { scratch } from './addon.js';
-import { app, imageHash, seed } from './fuse/machine.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.ts';
+import { verifyAttestation } from '../../../src/attestation/evidence/verify.ts';
+import { createSnpEvidenceSource, SNP_TIMES, type SnpDeviceOptions } from '../../../src/attester/snp-device.ts';
+import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { loadNative } from '../../../src/native/loader.ts';
+import { mrConfigDocument } from '../../../src/simulator/snp/snp-platform.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { scratch } from './addon.ts';
+import { app, imageHash, seed } from './fuse/machine.ts';
 
 // The SEV-SNP source with a separate event log. The production verifier checks its evidence.
 

@@ -3,7 +3,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { onTestFinished } from 'vitest';
-import { scratch } from './addon.js';
+import { scratch } from './addon.ts';
 
 export interface FakeTsm {
   readonly provider?: string;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { onTestFinished } from 'vitest';
-import { scratch } from './addon.js';
+import { scratch } from './addon.ts';
 
 type Message = Readonly<Record<string, unknown>>;
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll } from 'vitest';
-import { callElsewhere, type Outcome } from './call-elsewhere.js';
+import { callElsewhere, type Outcome } from './call-elsewhere.ts';
 
 export type ShimCall = (
   env: Readonly<Record<string, string>>,

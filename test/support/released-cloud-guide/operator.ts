@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect } from 'vitest';
-import type { Cloud } from '../machine/cloud/cloud.js';
-import { REGISTRY } from '../machine/machine.js';
-import type { Terminal } from '../machine/terminal.js';
-import { blocksOf, examplesOf, patternOf } from '../page.js';
-import { Rounds } from './rounds.js';
+import type { Cloud } from '../machine/cloud/cloud.ts';
+import { REGISTRY } from '../machine/machine.ts';
+import type { Terminal } from '../machine/terminal.ts';
+import { blocksOf, examplesOf, patternOf } from '../page.ts';
+import { Rounds } from './rounds.ts';
 
 /** The folder of that release, which `npm test -- cloud` builds. */
 const RELEASED = `build/releases/${readFileSync('test/vectors/releases/0.7.0/commit.txt', 'utf8').trim()}`;

@@ -1,8 +1,8 @@
 // What the signers do with a command that has `--safe`, by "A round" in the cloud guide of dstack-node 0.7.
 import { expect } from 'vitest';
-import { type Hex, keccak } from '../../../src/kms/policy/chain/abi.js';
-import type { Cloud } from '../machine/cloud/cloud.js';
-import type { Terminal } from '../machine/terminal.js';
+import { type Hex, keccak } from '../../../src/kms/policy/chain/abi.ts';
+import type { Cloud } from '../machine/cloud/cloud.ts';
+import type { Terminal } from '../machine/terminal.ts';
 
 const SCHEDULED = keccak('CallScheduled(bytes32,uint256,address,uint256,bytes,bytes32,uint256)');
 const CREATED = keccak('AppDeployedViaFactory(address,address)');

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { temporaryFolder } from '../images/small-image.js';
+import { temporaryFolder } from '../images/small-image.ts';
 
 const ARCHIVE = join(import.meta.dirname, '../../vectors/releases/0.7.0/stored.tar.gz');
 

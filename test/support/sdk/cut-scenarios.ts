@@ -8,7 +8,7 @@ import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import * as nodeTls from 'node:tls';
-import { type MutualTls, mutualTls } from '../../../sdk/typescript/src/index.js';
+import { type MutualTls, mutualTls } from '../../../sdk/typescript/src/index.ts';
 
 const [scenario = '', endpoint = '', appId = ''] = process.argv.slice(2);
 const [PEERS, HOST] = [[appId], '127.0.0.1'];

@@ -3,7 +3,7 @@
 import { json } from 'node:stream/consumers';
 import { DstackClient, DstackClientV1, DstackError } from '@dstack/sdk';
 
-/** @param {import('./three-sdks.js').SdkCall} request */
+/** @param {import('./three-sdks.ts').SdkCall} request */
 async function make({ socket, call, arguments: given, timeoutMs = 30_000 }) {
   if (call === 'replayRtmrs') return (await new DstackClient(socket).getQuote(String(given[0]))).replayRtmrs();
   const client = call.startsWith('v1.') ? new DstackClientV1(socket) : new DstackClient(socket, { timeoutMs });
@@ -15,7 +15,7 @@ async function make({ socket, call, arguments: given, timeoutMs = 30_000 }) {
   return Reflect.get(client, call.replace('v1.', '')).apply(client, special[call] ?? texts);
 }
 
-/** @param {import('./three-sdks.js').SdkCall} request */
+/** @param {import('./three-sdks.ts').SdkCall} request */
 async function outcome(request) {
   try {
     const result = await make(request);
@@ -32,7 +32,7 @@ async function outcome(request) {
   }
 }
 
-const requests = /** @type {import('./three-sdks.js').SdkCall[]} */ (await json(process.stdin));
+const requests = /** @type {import('./three-sdks.ts').SdkCall[]} */ (await json(process.stdin));
 const outcomes = await (process.env['CALLS_AT_ONCE']
   ? Promise.all(requests.map(outcome))
   : Array.fromAsync(requests, outcome));

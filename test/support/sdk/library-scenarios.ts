@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo, Server } from 'node:net';
 import * as grpc from '@grpc/grpc-js';
-import { mutualTls } from '../../../sdk/typescript/src/index.js';
+import { mutualTls } from '../../../sdk/typescript/src/index.ts';
 
 const [endpoint, own, other] = process.argv.slice(2);
 const encode = (text: string): Buffer => Buffer.from(text);

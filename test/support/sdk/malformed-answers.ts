@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import { startFakeServer } from '../http-fake.js';
-import type { SdkCall } from './three-sdks.js';
+import { startFakeServer } from '../http-fake.ts';
+import type { SdkCall } from './three-sdks.ts';
 
 interface Row {
   readonly what: string;

@@ -1,8 +1,8 @@
 // Calls that never pause while certificates are renewed, retired and ended. The test must fake `setTimeout` and `Date`.
 import { X509Certificate } from 'node:crypto';
 import { vi } from 'vitest';
-import { type Application, newCa, newSvid, type SvidWanted } from './svid-agent.js';
-import { until } from './tls-protocols.js';
+import { type Application, newCa, newSvid, type SvidWanted } from './svid-agent.ts';
+import { until } from './tls-protocols.ts';
 
 const CALLERS = 8;
 const STEP_MS = 5 * 60_000;

@@ -5,12 +5,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type RequestListener, type ServerResponse } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type DstackError, type MutualTls, mutualTls } from '../../../sdk/typescript/src/index.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { serialNumber } from '../../../src/lib/x509/issue.js';
-import { type IdentityCa, identityCa, svidCertificate } from '../../../src/lib/x509/svid.js';
-import { cleanups } from '../cleanups.js';
+import { type DstackError, type MutualTls, mutualTls } from '../../../sdk/typescript/src/index.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { serialNumber } from '../../../src/lib/x509/issue.ts';
+import { type IdentityCa, identityCa, svidCertificate } from '../../../src/lib/x509/svid.ts';
+import { cleanups } from '../cleanups.ts';
 
 export const DOMAIN = 'sdk.test';
 export const [PAYMENTS, ORDERS, STRANGER] = ['a1'.repeat(20), 'b2'.repeat(20), 'c3'.repeat(20)];

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { inject, type TestContext } from 'vitest';
-import { requireProgram } from '../require-program.js';
+import { requireProgram } from '../require-program.ts';
 
 export const SDKS = ['TypeScript', 'Python', 'Python with asyncio', 'Rust'] as const;
 export type Sdk = (typeof SDKS)[number];

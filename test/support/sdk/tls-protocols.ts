@@ -6,8 +6,8 @@ import type { AddressInfo, Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import * as nodeTls from 'node:tls';
-import type { MutualTls } from '../../../sdk/typescript/src/index.js';
-import { cleanups } from '../cleanups.js';
+import type { MutualTls } from '../../../sdk/typescript/src/index.ts';
+import { cleanups } from '../cleanups.ts';
 
 export interface Protocol {
   readonly name: string;

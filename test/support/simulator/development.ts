@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import type { DevelopmentApp } from '../../../src/simulator/boot-events.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.js';
-import type { TdMeasurements } from '../../../src/simulator/tdx/tdx-quote.js';
+import type { DevelopmentApp } from '../../../src/simulator/boot-events.ts';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.ts';
+import type { TdMeasurements } from '../../../src/simulator/tdx/tdx-quote.ts';
 
 /** 2026-11-23T15:50:11Z, Unix seconds. */
 export const NOW = 1_795_449_011;

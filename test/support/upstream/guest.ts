@@ -2,12 +2,12 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'smol-toml';
-import { developmentBoot } from '../../../src/simulator/tdx/tdx-boot-log.js';
-import { type Sent, send } from '../http/exact-target.js';
-import { DSTACK } from '../kms-process.js';
-import { ccel } from '../native/fuse/firmware-log.js';
-import { newDirectory, type Process, program, programsDirectory, start, vsockShim, writeFiles } from './programs.js';
-import { rootsIn, vendorFiles } from './vendors.js';
+import { developmentBoot } from '../../../src/simulator/tdx/tdx-boot-log.ts';
+import { type Sent, send } from '../http/exact-target.ts';
+import { DSTACK } from '../kms-process.ts';
+import { ccel } from '../native/fuse/firmware-log.ts';
+import { newDirectory, type Process, program, programsDirectory, start, vsockShim, writeFiles } from './programs.ts';
+import { rootsIn, vendorFiles } from './vendors.ts';
 
 const CHECKOUT = resolve(import.meta.dirname, '../../..');
 /** Where upstream's guests look for other roots than the vendors'. */

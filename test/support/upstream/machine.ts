@@ -4,11 +4,11 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
-import { type Sent, send } from '../http/exact-target.js';
-import { Guest, type Launch, type Platform } from './guest.js';
-import { OS_IMAGE, OS_IMAGE_HASH } from './os-image.js';
-import { newDirectory, type Process, program, start, vsockShim, writeFiles } from './programs.js';
-import type { CollateralUrls } from './vendors.js';
+import { type Sent, send } from '../http/exact-target.ts';
+import { Guest, type Launch, type Platform } from './guest.ts';
+import { OS_IMAGE, OS_IMAGE_HASH } from './os-image.ts';
+import { newDirectory, type Process, program, start, vsockShim, writeFiles } from './programs.ts';
+import type { CollateralUrls } from './vendors.ts';
 
 const STUBS = join(import.meta.dirname, 'host');
 /** The address with which the vsock shim shows every caller. */

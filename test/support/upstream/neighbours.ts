@@ -2,13 +2,13 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { cpSync, lstatSync } from 'node:fs';
 import { stringify } from 'smol-toml';
-import { startPolicyService } from '../../../src/policy-service/policy-service.js';
-import { cleanups } from '../cleanups.js';
-import { send } from '../http/exact-target.js';
-import { ANCHORS, type Guest } from './guest.js';
-import { freePort, newDirectory, type Process, program, start, writeFiles } from './programs.js';
-import type { Site } from './site.js';
-import { rootsIn } from './vendors.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.ts';
+import { cleanups } from '../cleanups.ts';
+import { send } from '../http/exact-target.ts';
+import { ANCHORS, type Guest } from './guest.ts';
+import { freePort, newDirectory, type Process, program, start, writeFiles } from './programs.ts';
+import type { Site } from './site.ts';
+import { rootsIn } from './vendors.ts';
 
 export const ADMIN_TOKEN = 'token-of-the-administrator';
 

@@ -1,10 +1,10 @@
 // The small image, with the metadata and the measurement documents of the tested release.
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { cborBytes, cborText, cborUint } from '../../../src/lib/encoding/cbor-write.js';
-import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.js';
-import { record } from '../../../src/simulator/os-image.js';
-import { imageWith, METADATA } from '../images/image-variants.js';
-import { hashOf, SMALL_IMAGE } from '../images/small-image.js';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { cborBytes, cborText, cborUint } from '../../../src/lib/encoding/cbor-write.ts';
+import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.ts';
+import { record } from '../../../src/simulator/os-image.ts';
+import { imageWith, METADATA } from '../images/image-variants.ts';
+import { hashOf, SMALL_IMAGE } from '../images/small-image.ts';
 
 /** The last field of the small image's document. */
 const TD_HOB_BYTES = 12;

@@ -1,12 +1,12 @@
 // Our KMS on a key directory that upstream's KMS has made, so that every run has the same keys.
 import { chmodSync, cpSync, globSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { register } from '../kms/onboard-client.js';
-import { Replica } from '../kms/replica.js';
-import { seed } from '../native/fuse/machine.js';
-import { OS_IMAGE_HASH } from './os-image.js';
-import { writeFiles } from './programs.js';
-import { vendorFiles } from './vendors.js';
+import { register } from '../kms/onboard-client.ts';
+import { Replica } from '../kms/replica.ts';
+import { seed } from '../native/fuse/machine.ts';
+import { OS_IMAGE_HASH } from './os-image.ts';
+import { writeFiles } from './programs.ts';
+import { vendorFiles } from './vendors.ts';
 
 const KEYRING = new URL('../../vectors/upstream/keyring', import.meta.url);
 

@@ -6,8 +6,8 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { cleanups } from '../cleanups.js';
-import { compileLibrary } from '../native/with-shim.js';
+import { cleanups } from '../cleanups.ts';
+import { compileLibrary } from '../native/with-shim.ts';
 
 const START_MS = 60_000;
 

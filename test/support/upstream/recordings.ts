@@ -1,8 +1,8 @@
 // The files of test/vectors/upstream: what upstream's real programs sent, measured and answered.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.js';
-import type { KeysFile, Launch } from './guest.js';
+import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.ts';
+import type { KeysFile, Launch } from './guest.ts';
 
 export const RECORDED_BOOTS = ['tdx', 'tdx-pinned', 'sev-snp'] as const;
 /** The policy names it in all recordings. */

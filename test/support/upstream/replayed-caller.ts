@@ -1,15 +1,15 @@
 // A recording cannot hold the TLS key of a caller. So the simulated hardware signs the recorded evidence again for a new key.
 import { randomBytes } from 'node:crypto';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
-import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
-import { createDevelopmentSnpPki } from '../../../src/simulator/snp/snp-pki.js';
-import { signSnpReport } from '../../../src/simulator/snp/snp-report.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { createDevelopmentQuoter } from '../../../src/simulator/tdx/tdx-quote.js';
-import { seed } from '../native/fuse/machine.js';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import { parseSnpReport } from '../../../src/attestation/sev-snp/report.ts';
+import { tdReportOf } from '../../../src/attestation/tdx/quote.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.ts';
+import { createDevelopmentSnpPki } from '../../../src/simulator/snp/snp-pki.ts';
+import { signSnpReport } from '../../../src/simulator/snp/snp-report.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { createDevelopmentQuoter } from '../../../src/simulator/tdx/tdx-quote.ts';
+import { seed } from '../native/fuse/machine.ts';
 
 async function signedAgain({ wire, platform, stack }: Attestation, reportData: Uint8Array): Promise<Attestation> {
   const rest = { wire, stack: { ...stack, reportData } };

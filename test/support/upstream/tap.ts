@@ -4,11 +4,11 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Readable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
-import { decodeSentEvidence, evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { cleanups } from '../cleanups.js';
-import type { RecordedRequest } from './recordings.js';
+import { decodeSentEvidence, evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { cleanups } from '../cleanups.ts';
+import type { RecordedRequest } from './recordings.ts';
 
 /** @returns a function that gives the requests to that TLS port so far */
 export function tapRequests(port: number): () => readonly RecordedRequest[] {

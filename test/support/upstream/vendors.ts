@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { developmentRootFiles } from '../../../src/simulator/roots.js';
-import { developmentSnpMinimum } from '../../../src/simulator/snp/snp-machine.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { cleanups } from '../cleanups.js';
-import { seed } from '../native/fuse/machine.js';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { developmentRootFiles } from '../../../src/simulator/roots.ts';
+import { developmentSnpMinimum } from '../../../src/simulator/snp/snp-machine.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { cleanups } from '../cleanups.ts';
+import { seed } from '../native/fuse/machine.ts';
 
 const ROOTS = developmentRootFiles(seed);
 

@@ -1,5 +1,5 @@
-import type { Check, CheckName } from '../../../src/attestation/verdict/verdict.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
+import type { Check, CheckName } from '../../../src/attestation/verdict/verdict.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
 
 export const check = (name: CheckName, tier: Check['tier'], value: Check['value'] = null): Check => ({
   name,

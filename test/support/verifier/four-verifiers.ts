@@ -3,14 +3,14 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Code, ConnectError } from '@connectrpc/connect';
-import { type EvidenceVerdict, judgeEvidence, VerifyInputError } from '../../../src/attestation/index.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { judgeForm } from '../../../web/verifier/judge-form.js';
-import { SEED } from '../agent-directory.js';
-import { bytes } from '../agent-fixture.js';
-import { libraryOptions, type VerifiableMachine, verify } from '../cli/machines.js';
-import { clock } from '../running-agent.js';
-import { startTestVerifier } from './running-verifier.js';
+import { type EvidenceVerdict, judgeEvidence, VerifyInputError } from '../../../src/attestation/index.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { judgeForm } from '../../../web/verifier/judge-form.ts';
+import { SEED } from '../agent-directory.ts';
+import { bytes } from '../agent-fixture.ts';
+import { libraryOptions, type VerifiableMachine, verify } from '../cli/machines.ts';
+import { clock } from '../running-agent.ts';
+import { startTestVerifier } from './running-verifier.ts';
 
 export interface Question {
   readonly evidence: Uint8Array;

@@ -3,9 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { VerifiableMachine } from '../cli/machines.js';
-import { call } from '../running-agent.js';
-import { type Identity, type Reply, serveTls, type Site } from './sites.js';
+import type { VerifiableMachine } from '../cli/machines.ts';
+import { call } from '../running-agent.ts';
+import { type Identity, type Reply, serveTls, type Site } from './sites.ts';
 
 export const NOT_FOUND: Reply = [404, '<html><head><title>404 Not Found</title></head></html>'];
 const INDEX: Reply = [200, '<!DOCTYPE html><html><head><title>Index of ./</title></head></html>'];

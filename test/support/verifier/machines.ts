@@ -1,18 +1,18 @@
 // Machines of the test seed, and their evidence as the Verifier service gets it.
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { type DevelopmentPlatform, imageOf, MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { createMachine } from '../../../src/simulator/machines.js';
-import { bootedMachine } from '../attestation/booted-machine.js';
-import { clock, IMAGE, SEED, testApp } from '../development-kms.js';
-import { vector } from '../vectors.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.ts';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { type DevelopmentPlatform, imageOf, MACHINE_KINDS } from '../../../src/cli/dev/platforms.ts';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { createMachine } from '../../../src/simulator/machines.ts';
+import { bootedMachine } from '../attestation/booted-machine.ts';
+import { clock, IMAGE, SEED, testApp } from '../development-kms.ts';
+import { vector } from '../vectors.ts';
 
 export const APP = testApp('verified by the service');
 export const CHALLENGE = 'c4'.repeat(32);

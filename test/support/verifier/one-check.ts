@@ -1,10 +1,10 @@
 // Most tests are about one check, on evidence that cannot meet the other demands of a verdict: a recording, or a quote
 // alone. They waive those demands by name. The tests of the demands themselves never use this file.
-import { PLATFORMS } from '../../../src/attestation/tee-variant.js';
-import type { Waiver } from '../../../src/attestation/verdict/accepted-names.js';
-import type { Expected } from '../../../src/attestation/verdict/options.js';
-import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
+import { PLATFORMS } from '../../../src/attestation/tee-variant.ts';
+import type { Waiver } from '../../../src/attestation/verdict/accepted-names.ts';
+import type { Expected } from '../../../src/attestation/verdict/options.ts';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.ts';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.ts';
 
 export const OTHER_DEMANDS: readonly Waiver[] = [
   'simulated',

@@ -1,14 +1,14 @@
 import { randomBytes } from 'node:crypto';
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { issueRaClient, issueTempCa } from '../../../src/lib/x509/profiles.js';
-import { defaultValidity } from '../../../src/lib/x509/validity.js';
-import { NOW } from '../development-kms.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../../../src/attestation/wire/strip.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { issueRaClient, issueTempCa } from '../../../src/lib/x509/profiles.ts';
+import { defaultValidity } from '../../../src/lib/x509/validity.ts';
+import { NOW } from '../development-kms.ts';
 
 /** A certificate with evidence of `machine` for its key. */
 export async function raCertificate(machine: EvidenceSource): Promise<{ der: Uint8Array; spki: Uint8Array }> {

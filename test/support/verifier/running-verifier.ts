@@ -3,16 +3,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, createClient } from '@connectrpc/connect';
 import { createConnectTransport } from '@connectrpc/connect-node';
-import { Verifier } from '../../../gen/dstack/verifier/v1/verifier_pb.js';
-import type { VerifierOverrides } from '../../../src/app/verifier/services.js';
-import { startVerifier } from '../../../src/app/verifier/verifier.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { mergeDocuments } from '../../../src/lib/config/merge.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { parseVerifierConfig } from '../../../src/verifier/config/verifier-config.js';
-import { cleanups } from '../cleanups.js';
-import { clock, NOW, SEED } from '../development-kms.js';
+import { Verifier } from '../../../gen/dstack/verifier/v1/verifier_pb.ts';
+import type { VerifierOverrides } from '../../../src/app/verifier/services.ts';
+import { startVerifier } from '../../../src/app/verifier/verifier.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { mergeDocuments } from '../../../src/lib/config/merge.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { parseVerifierConfig } from '../../../src/verifier/config/verifier-config.ts';
+import { cleanups } from '../cleanups.ts';
+import { clock, NOW, SEED } from '../development-kms.ts';
 
 export interface TestVerifierOptions extends VerifierOverrides {
   /** Text of a `collateral_file`; null for none, and then `settings` must name services on loopback. */

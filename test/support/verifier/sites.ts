@@ -5,12 +5,12 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { onTestFinished } from 'vitest';
-import { ChallengeTree, SITE_MARK, siteReportData } from '../../../src/lib/crypto/site-statement.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import type { VerifiableMachine } from '../cli/machines.js';
-import { certificate, testKey } from '../mini-ca.js';
-import { call } from '../running-agent.js';
+import { ChallengeTree, SITE_MARK, siteReportData } from '../../../src/lib/crypto/site-statement.ts';
+import { hex } from '../../../src/lib/encoding/hex.ts';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import type { VerifiableMachine } from '../cli/machines.ts';
+import { certificate, testKey } from '../mini-ca.ts';
+import { call } from '../running-agent.ts';
 
 export interface Identity {
   /** PEM, like `key`. */

@@ -1,15 +1,15 @@
 // Verdicts in this process, on machines of the test seed.
-import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
-import { recordedSources } from '../../../src/attestation/sources.js';
-import { judgeAnswer } from '../../../src/attestation/verdict/judge-answer.js';
-import type { AnswerOptions } from '../../../src/attestation/verdict/request.js';
-import type { EvidenceVerdict, RowName } from '../../../src/attestation/verdict/verdict.js';
-import { developmentRootFiles } from '../../../src/simulator/roots.js';
-import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { NOW, SEED } from '../development-kms.js';
-import { attestationOf } from './machines.js';
-import { oneCheck } from './one-check.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.ts';
+import { recordingJson } from '../../../src/attestation/recording.ts';
+import { recordedSources } from '../../../src/attestation/sources.ts';
+import { judgeAnswer } from '../../../src/attestation/verdict/judge-answer.ts';
+import type { AnswerOptions } from '../../../src/attestation/verdict/request.ts';
+import type { EvidenceVerdict, RowName } from '../../../src/attestation/verdict/verdict.ts';
+import { developmentRootFiles } from '../../../src/simulator/roots.ts';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.ts';
+import { NOW, SEED } from '../development-kms.ts';
+import { attestationOf } from './machines.ts';
+import { oneCheck } from './one-check.ts';
 
 export const TRUST = {
   at: new Date(NOW * 1000),

@@ -1,10 +1,10 @@
 // The product writes these two extensions and never reads them, so tests read them with a library.
 import { decode } from '@msgpack/msgpack';
 import { z } from 'zod';
-import { readDer, TAG } from '../../../src/lib/encoding/der.js';
-import type { AppInfo } from '../../../src/lib/x509/app-info-extension.js';
-import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { DSTACK_OID } from '../../../src/lib/x509/oids.js';
+import { readDer, TAG } from '../../../src/lib/encoding/der.ts';
+import type { AppInfo } from '../../../src/lib/x509/app-info-extension.ts';
+import type { Certificate } from '../../../src/lib/x509/certificate.ts';
+import { DSTACK_OID } from '../../../src/lib/x509/oids.ts';
 
 const bin = z.instanceof(Uint8Array).transform((bytes) => Uint8Array.from(bytes));
 const ARRAY_OF_NINE = z.tuple([bin, bin, bin, bin, bin, bin, bin, bin, z.array(bin).nullable()]);

@@ -1,9 +1,9 @@
 import { sign } from 'node:crypto';
-import { bitString, contextConstructed, octetString, oid, sequence } from '../../../src/lib/encoding/der-write.js';
-import { parseOcspResponse } from '../../../src/lib/x509/ocsp.js';
-import { PKIX_OID, SIGNATURE_OID } from '../../../src/lib/x509/oids.js';
-import { enumerated } from '../der.js';
-import type { TestCertificate } from '../mini-ca.js';
+import { bitString, contextConstructed, octetString, oid, sequence } from '../../../src/lib/encoding/der-write.ts';
+import { parseOcspResponse } from '../../../src/lib/x509/ocsp.ts';
+import { PKIX_OID, SIGNATURE_OID } from '../../../src/lib/x509/oids.ts';
+import { enumerated } from '../der.ts';
+import type { TestCertificate } from '../mini-ca.ts';
 
 /** An OCSP answer signed anew by a responder that encloses its certificate, as NVIDIA's do. */
 export function delegated(answer: Uint8Array, responder: TestCertificate): Uint8Array {

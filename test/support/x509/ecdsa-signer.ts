@@ -1,6 +1,6 @@
 import { type KeyObject, sign } from 'node:crypto';
-import { SIGNATURE_OID } from '../../../src/lib/x509/oids.js';
-import type { CertificateSigner } from '../../../src/lib/x509/signer.js';
+import { SIGNATURE_OID } from '../../../src/lib/x509/oids.ts';
+import type { CertificateSigner } from '../../../src/lib/x509/signer.ts';
 
 /** Signs with ECDSA: SHA-256 on P-256, SHA-384 on P-384. */
 export function ecdsaSigner(privateKey: KeyObject): CertificateSigner {

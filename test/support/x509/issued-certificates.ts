@@ -1,26 +1,26 @@
 // One certificate of each kind that KMS and agent issue, made by the functions that the services call.
 import { createHash, randomBytes } from 'node:crypto';
-import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { randomP256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
-import { createLocalCertSigner } from '../../../src/guest-agent/local-cert-signer.js';
-import { createTlsKeys } from '../../../src/guest-agent/tls-key.js';
-import { ReservedNames } from '../../../src/kms/release/certificate-names.js';
-import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
-import { makeRpcCertificate } from '../../../src/kms/keys/rpc-certificate.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
-import { signCertificate } from '../../../src/kms/release/sign-certificate.js';
-import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
-import { developmentRoots } from '../../../src/simulator/roots.js';
-import { signCsr } from '../../../src/lib/x509/csr.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from '../kms/gates.js';
-import { unguarded } from '../kms/unguarded.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { randomP256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.ts';
+import { createLocalCertSigner } from '../../../src/guest-agent/local-cert-signer.ts';
+import { createTlsKeys } from '../../../src/guest-agent/tls-key.ts';
+import { ReservedNames } from '../../../src/kms/release/certificate-names.ts';
+import { Keyring } from '../../../src/kms/keys/keyring.ts';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.ts';
+import { makeRpcCertificate } from '../../../src/kms/keys/rpc-certificate.ts';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.ts';
+import { signCertificate } from '../../../src/kms/release/sign-certificate.ts';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.ts';
+import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.ts';
+import { developmentRoots } from '../../../src/simulator/roots.ts';
+import { signCsr } from '../../../src/lib/x509/csr.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from '../kms/gates.ts';
+import { unguarded } from '../kms/unguarded.ts';
 
 /** When the KMS got its keys, Unix seconds. */
 export const CREATED = Date.UTC(2026, 0, 1) / 1000;

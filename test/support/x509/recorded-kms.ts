@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
-import type { P256Key } from '../../../src/lib/crypto/p256.js';
-import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import type { Validity } from '../../../src/lib/x509/validity.js';
+import type { P256Key } from '../../../src/lib/crypto/p256.ts';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import type { Certificate } from '../../../src/lib/x509/certificate.ts';
+import { parsePemChain } from '../../../src/lib/x509/pem.ts';
+import type { Validity } from '../../../src/lib/x509/validity.ts';
 
 /** Text of a file in the key directory of an existing KMS. */
 export const directoryText = (name: string): string =>

@@ -1,4 +1,4 @@
-import { captureJson } from '../conformance.js';
+import { captureJson } from '../conformance.ts';
 
 /** A recorded SignCert call to an existing KMS and its answer: a certificate chain, or an error. */
 export interface RecordedSignCert {

@@ -1,12 +1,12 @@
 // Real guests boot under our KMS, from the files of `dstack init` and `dstack env seal`.
 import { describe, expect, it } from 'vitest';
-import { DSTACK } from '../../support/kms-process.js';
-import { issuedUnder } from '../../support/upstream/certificates.js';
-import { SHAPE } from '../../support/upstream/machine.js';
-import { startVerifier } from '../../support/upstream/neighbours.js';
-import { OS_IMAGE } from '../../support/upstream/os-image.js';
-import { program, writeFiles } from '../../support/upstream/programs.js';
-import { APP_ID, SECRETS, Site } from '../../support/upstream/site.js';
+import { DSTACK } from '../../support/kms-process.ts';
+import { issuedUnder } from '../../support/upstream/certificates.ts';
+import { SHAPE } from '../../support/upstream/machine.ts';
+import { startVerifier } from '../../support/upstream/neighbours.ts';
+import { OS_IMAGE } from '../../support/upstream/os-image.ts';
+import { program, writeFiles } from '../../support/upstream/programs.ts';
+import { APP_ID, SECRETS, Site } from '../../support/upstream/site.ts';
 
 const KEY_REQUESTS = [
   ['/GetKey', { path: 'database', purpose: 'encryption' }],

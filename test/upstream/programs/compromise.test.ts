@@ -1,8 +1,8 @@
 // After a compromise, the host tries every pin with every disk, and leaves out the newly sealed secrets.
 import { describe, expect, it } from 'vitest';
-import type { Guest } from '../../support/upstream/guest.js';
-import type { Deployment, Machine } from '../../support/upstream/machine.js';
-import { APP_ID, Site, WITH_MIGRATION } from '../../support/upstream/site.js';
+import type { Guest } from '../../support/upstream/guest.ts';
+import type { Deployment, Machine } from '../../support/upstream/machine.ts';
+import { APP_ID, Site, WITH_MIGRATION } from '../../support/upstream/site.ts';
 
 const PINS = [undefined, 0, 1, 2, 3];
 

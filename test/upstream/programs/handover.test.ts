@@ -1,14 +1,14 @@
 // The root keys move between upstream's KMS and ours, in both directions.
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { send } from '../../support/http/exact-target.js';
-import { DSTACK } from '../../support/kms-process.js';
-import { post } from '../../support/kms/onboard-client.js';
-import { unattended } from '../../support/kms/replica.js';
-import { TRUST } from '../../support/upstream/guest.js';
-import { ADMIN_TOKEN, bootGuestForKms, startUpstreamKms } from '../../support/upstream/neighbours.js';
-import { freePort, writeFiles } from '../../support/upstream/programs.js';
-import { APP_ID, Site } from '../../support/upstream/site.js';
+import { send } from '../../support/http/exact-target.ts';
+import { DSTACK } from '../../support/kms-process.ts';
+import { post } from '../../support/kms/onboard-client.ts';
+import { unattended } from '../../support/kms/replica.ts';
+import { TRUST } from '../../support/upstream/guest.ts';
+import { ADMIN_TOKEN, bootGuestForKms, startUpstreamKms } from '../../support/upstream/neighbours.ts';
+import { freePort, writeFiles } from '../../support/upstream/programs.ts';
+import { APP_ID, Site } from '../../support/upstream/site.ts';
 
 /** Public keys that follow from each of the two root keys. */
 async function publicKeys(port: number): Promise<readonly unknown[]> {

@@ -5,16 +5,16 @@ import { join } from 'node:path';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import { expect, it } from 'vitest';
-import { send } from '../../support/http/exact-target.js';
-import { issuedUnder } from '../../support/upstream/certificates.js';
-import { fieldRows, SERVICES } from '../../support/upstream/fields.js';
-import type { Guest } from '../../support/upstream/guest.js';
-import { Machine } from '../../support/upstream/machine.js';
-import { startUpstreamKms, startVerifier } from '../../support/upstream/neighbours.js';
-import { newDirectory, program, writeFiles } from '../../support/upstream/programs.js';
-import { CURRENT_APP_EPOCH, RECORDED_BOOTS, recordOrCompare } from '../../support/upstream/recordings.js';
-import { APP_ID, Site } from '../../support/upstream/site.js';
-import { tapRequests } from '../../support/upstream/tap.js';
+import { send } from '../../support/http/exact-target.ts';
+import { issuedUnder } from '../../support/upstream/certificates.ts';
+import { fieldRows, SERVICES } from '../../support/upstream/fields.ts';
+import type { Guest } from '../../support/upstream/guest.ts';
+import { Machine } from '../../support/upstream/machine.ts';
+import { startUpstreamKms, startVerifier } from '../../support/upstream/neighbours.ts';
+import { newDirectory, program, writeFiles } from '../../support/upstream/programs.ts';
+import { CURRENT_APP_EPOCH, RECORDED_BOOTS, recordOrCompare } from '../../support/upstream/recordings.ts';
+import { APP_ID, Site } from '../../support/upstream/site.ts';
+import { tapRequests } from '../../support/upstream/tap.ts';
 
 /** Written here, so that no change to `dstack init` changes a recording. */
 const COMPOSE = { name: 'web', runner: 'docker-compose', docker_compose_file: 'services: {}', key_provider: 'kms' };

@@ -1,8 +1,8 @@
 // A planned rotation with the commands of docs/reference/rotation-by-hand.md, and then a real reboot.
 import { describe, expect, it } from 'vitest';
-import type { Platform } from '../../support/upstream/guest.js';
-import type { BootOptions } from '../../support/upstream/machine.js';
-import { APP_ID, SECRETS, Site, type Version, WITH_MIGRATION } from '../../support/upstream/site.js';
+import type { Platform } from '../../support/upstream/guest.ts';
+import type { BootOptions } from '../../support/upstream/machine.ts';
+import { APP_ID, SECRETS, Site, type Version, WITH_MIGRATION } from '../../support/upstream/site.ts';
 
 const STOPPED = { code: 1, message: expect.stringContaining('would not boot') };
 const RAISE_APP_EPOCH = ['app-epoch', '--app-id', APP_ID, '--to', '1'];

@@ -2,9 +2,9 @@
 import { request } from 'node:https';
 import { buffer } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
-import { Machine } from '../../support/upstream/machine.js';
-import { startUpstreamKms } from '../../support/upstream/neighbours.js';
-import { APP_ID, Site } from '../../support/upstream/site.js';
+import { Machine } from '../../support/upstream/machine.ts';
+import { startUpstreamKms } from '../../support/upstream/neighbours.ts';
+import { APP_ID, Site } from '../../support/upstream/site.ts';
 
 const CURRENT = 2;
 

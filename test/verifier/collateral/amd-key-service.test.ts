@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.js';
-import { CHIP_ID, NOW, pem } from '../../support/attestation/mini-amd.js';
-import { machine, verify } from '../../support/attestation/snp-machine.js';
-import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
+import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.ts';
+import { CHIP_ID, NOW, pem } from '../../support/attestation/mini-amd.ts';
+import { machine, verify } from '../../support/attestation/snp-machine.ts';
+import { type FakeServer, startFakeServer } from '../../support/http-fake.ts';
 
 const genoa = machine({ product: 'Genoa', keys: 'rsa' });
 const leaf = `/vcek/v1/Genoa/${Buffer.from(CHIP_ID).toString('hex')}?blSPL=4&teeSPL=2&snpSPL=24&ucodeSPL=219`;

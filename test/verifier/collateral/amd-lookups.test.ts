@@ -1,12 +1,12 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { completedConfig } from '../../support/kms/completed-config.js';
-import { tlv } from '../../../src/lib/encoding/der-write.js';
-import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.js';
-import { certify, NOW } from '../../support/attestation/mini-amd.js';
-import { machine, verify } from '../../support/attestation/snp-machine.js';
-import { crl } from '../../support/mini-ca.js';
+import { completedConfig } from '../../support/kms/completed-config.ts';
+import { tlv } from '../../../src/lib/encoding/der-write.ts';
+import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.ts';
+import { certify, NOW } from '../../support/attestation/mini-amd.ts';
+import { machine, verify } from '../../support/attestation/snp-machine.ts';
+import { crl } from '../../support/mini-ca.ts';
 
 const distributionPoint = {
   oid: '2.5.29.31',

@@ -1,10 +1,10 @@
 import type { ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
 import { afterEach, describe, expect, it } from 'vitest';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { crl, testKey } from '../../support/mini-ca.js';
-import { startFakeServer, trickle } from '../../support/http-fake.js';
-import { type Answer, code, fakes, HOUR, NOW, site } from '../../support/publishing-site.js';
+import { certificatePem } from '../../../src/lib/x509/pem.ts';
+import { crl, testKey } from '../../support/mini-ca.ts';
+import { startFakeServer, trickle } from '../../support/http-fake.ts';
+import { type Answer, code, fakes, HOUR, NOW, site } from '../../support/publishing-site.ts';
 
 afterEach(() => fakes.splice(0).forEach((fake) => fake.close()));
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { validityOf } from '../../../src/verifier/collateral/certificate-validity.js';
-import { certificate, pem, testKey } from '../../support/mini-ca.js';
+import { validityOf } from '../../../src/verifier/collateral/certificate-validity.ts';
+import { certificate, pem, testKey } from '../../support/mini-ca.ts';
 
 const [issuedAt, endsAt] = [1_700_000_000, 1_800_000_000];
 const root = certificate({ subject: 'root', key: testKey('root') });

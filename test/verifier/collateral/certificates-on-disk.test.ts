@@ -2,16 +2,16 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { verifyAkChain } from '../../../src/attestation/tpm/ak-chain.js';
-import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.js';
+import { verifyAkChain } from '../../../src/attestation/tpm/ak-chain.ts';
+import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.ts';
 import {
   createCertificateStore,
   IMPORTED_FILE,
   PUBLISHED_FILE,
-} from '../../../src/verifier/collateral/certificate-store.js';
-import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { crl, testKey } from '../../support/mini-ca.js';
-import { code, fakes, HOUR, NOW, site } from '../../support/publishing-site.js';
+} from '../../../src/verifier/collateral/certificate-store.ts';
+import { parseCertificate } from '../../../src/lib/x509/certificate.ts';
+import { crl, testKey } from '../../support/mini-ca.ts';
+import { code, fakes, HOUR, NOW, site } from '../../support/publishing-site.ts';
 
 afterEach(() => fakes.splice(0).forEach((fake) => fake.close()));
 

@@ -2,18 +2,18 @@ import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
-import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { CollateralCache } from '../../../src/verifier/collateral/collateral-cache.js';
-import { createCollateralDirectory } from '../../../src/verifier/collateral/collateral-directory.js';
+import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { CollateralCache } from '../../../src/verifier/collateral/collateral-cache.ts';
+import { createCollateralDirectory } from '../../../src/verifier/collateral/collateral-directory.ts';
 import {
   acceptanceAtOwnDate,
   acceptanceOf,
   checkedSource,
-} from '../../../src/verifier/collateral/collateral-source.js';
-import { StoredRevocations } from '../../../src/verifier/collateral/stored-revocations.js';
-import { DAY, forged, NOW, pki, signedByAnother, datedCollateral, WANTED } from '../../support/signed-collateral.js';
+} from '../../../src/verifier/collateral/collateral-source.ts';
+import { StoredRevocations } from '../../../src/verifier/collateral/stored-revocations.ts';
+import { DAY, forged, NOW, pki, signedByAnother, datedCollateral, WANTED } from '../../support/signed-collateral.ts';
 
 const HOUR = 3_600;
 const KEY = collateralKey(WANTED);

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { collateralKey, collateralRequestFromKey } from '../../../src/attestation/collateral.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { createCollateralDirectory } from '../../../src/verifier/collateral/collateral-directory.js';
-import { DAY, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import { collateralKey, collateralRequestFromKey } from '../../../src/attestation/collateral.ts';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.ts';
+import { createCollateralDirectory } from '../../../src/verifier/collateral/collateral-directory.ts';
+import { DAY, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.ts';
 
 const KEY = collateralKey(WANTED);
 const script = fileURLToPath(new URL('../../support/write-collateral-and-die.mjs', import.meta.url));

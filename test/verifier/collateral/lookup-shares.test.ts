@@ -1,8 +1,8 @@
 import type { ServerResponse } from 'node:http';
 import { afterEach, describe, expect, it } from 'vitest';
-import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.js';
-import { code, fakes, NOW, site } from '../../support/publishing-site.js';
-import { startFakeServer } from '../../support/http-fake.js';
+import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.ts';
+import { code, fakes, NOW, site } from '../../support/publishing-site.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
 
 afterEach(async () => {
   await Promise.all(fakes.splice(0).map((fake) => fake.close()));

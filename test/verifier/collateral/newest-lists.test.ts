@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
-import { cacheKeyOf, type StoredResponse } from '../../../src/verifier/collateral/certificate-store.js';
-import { NewestLists } from '../../../src/verifier/collateral/newest-lists.js';
-import { certificate, crl, extension, testKey } from '../../support/mini-ca.js';
+import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.ts';
+import { cacheKeyOf, type StoredResponse } from '../../../src/verifier/collateral/certificate-store.ts';
+import { NewestLists } from '../../../src/verifier/collateral/newest-lists.ts';
+import { certificate, crl, extension, testKey } from '../../support/mini-ca.ts';
 
 const NOW = 1_800_000_000;
 const root = certificate({ subject: 'root', key: testKey('root'), notAfter: NOW + 9, extensions: [extension.ca()] });

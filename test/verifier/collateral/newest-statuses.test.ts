@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { recordedGpuQuestion } from '../../../src/attestation/gpu/recorded-answers.js';
-import type { RecordedAnswer } from '../../../src/attestation/recording.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
-import { NewestStatuses } from '../../../src/verifier/collateral/newest-statuses.js';
+import { recordedGpuQuestion } from '../../../src/attestation/gpu/recorded-answers.ts';
+import type { RecordedAnswer } from '../../../src/attestation/recording.ts';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.ts';
+import { NewestStatuses } from '../../../src/verifier/collateral/newest-statuses.ts';
 
 const gpusAt = (offset: number) =>
   createDevelopmentGpus({ seed: new Uint8Array(32), count: 1, clock: () => 1_800_000_000 + offset });

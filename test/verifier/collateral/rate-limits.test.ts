@@ -1,11 +1,11 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { CertificateCache, type CertificateCacheOptions } from '../../../src/verifier/collateral/certificate-cache.js';
-import { acceptanceOf } from '../../../src/verifier/collateral/collateral-source.js';
-import { createPccs } from '../../../src/verifier/collateral/pccs.js';
-import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
-import { startFakeServer } from '../../support/http-fake.js';
-import { certificate, testKey } from '../../support/mini-ca.js';
-import { DAY, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import { CertificateCache, type CertificateCacheOptions } from '../../../src/verifier/collateral/certificate-cache.ts';
+import { acceptanceOf } from '../../../src/verifier/collateral/collateral-source.ts';
+import { createPccs } from '../../../src/verifier/collateral/pccs.ts';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.ts';
+import { startFakeServer } from '../../support/http-fake.ts';
+import { certificate, testKey } from '../../support/mini-ca.ts';
+import { DAY, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.ts';
 
 const vcek = certificate({ subject: 'SEV-VCEK', key: testKey('vcek') }).der;
 

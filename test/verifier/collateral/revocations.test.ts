@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import type { PckChainRequest, QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { developmentCrl } from '../../../src/simulator/development-certificate.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { Revocations } from '../../../src/verifier/collateral/revocations.js';
-import { DAY, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import type { PckChainRequest, QuoteCollateral } from '../../../src/attestation/collateral.ts';
+import { developmentCrl } from '../../../src/simulator/development-certificate.ts';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.ts';
+import { Revocations } from '../../../src/verifier/collateral/revocations.ts';
+import { DAY, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.ts';
 
 const BASE = signedCollateral();
 const stranger = createDevelopmentTdxPki(new Uint8Array(32));

@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { VerificationClock } from '../../../src/verifier/collateral/verification-clock.js';
+import { VerificationClock } from '../../../src/verifier/collateral/verification-clock.ts';
 
 it.each([
   [999, 1000, false],

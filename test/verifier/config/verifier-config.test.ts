@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { checkConfig } from '../../../src/cli/config/check.js';
-import { parseVerifierConfig, readVerifierConfig } from '../../../src/verifier/config/verifier-config.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
+import { checkConfig } from '../../../src/cli/config/check.ts';
+import { parseVerifierConfig, readVerifierConfig } from '../../../src/verifier/config/verifier-config.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
 
 const fileWith = (toml: string): string => join(temporaryFolder({ 'v.toml': Buffer.from(toml) }), 'v.toml');
 

@@ -2,8 +2,8 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { measureImage } from '../../../src/verifier/images/fetch-image.js';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { measureImage } from '../../../src/verifier/images/fetch-image.ts';
 import {
   archiveOf,
   changedAt,
@@ -13,9 +13,9 @@ import {
   serveArchive,
   SMALL_IMAGE,
   temporaryFolder,
-} from '../../support/images/small-image.js';
-import { tarOf } from '../../support/tar.js';
-import { vector } from '../../support/vectors.js';
+} from '../../support/images/small-image.ts';
+import { tarOf } from '../../support/tar.ts';
+import { vector } from '../../support/vectors.ts';
 
 const HASH = hashOf(SMALL_IMAGE);
 const MEASURED = {

@@ -2,11 +2,11 @@ import { existsSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { ImageCache, type ImageCacheOptions } from '../../../src/verifier/images/image-cache.js';
-import { fakeTiming } from '../../support/fake-timing.js';
-import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
-import { vector } from '../../support/vectors.js';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.ts';
+import { ImageCache, type ImageCacheOptions } from '../../../src/verifier/images/image-cache.ts';
+import { fakeTiming } from '../../support/fake-timing.ts';
+import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.ts';
+import { vector } from '../../support/vectors.ts';
 
 const HASH = hashOf(SMALL_IMAGE);
 const MEASURED = {

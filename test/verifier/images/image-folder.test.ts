@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { ImageFolder } from '../../../src/verifier/images/image-folder.js';
-import { imageWith } from '../../support/images/image-variants.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
-import { refusedWith } from '../../support/refused-with.js';
+import { ImageFolder } from '../../../src/verifier/images/image-folder.ts';
+import { imageWith } from '../../support/images/image-variants.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const LONG = 'k'.repeat(129);
 

@@ -2,9 +2,9 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { WatchedJsonFile } from '../../../src/lib/config/watched-json-file.js';
-import { SILENT } from '../../../src/lib/log/log.js';
-import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../src/verifier/images/known-images-file.js';
+import { WatchedJsonFile } from '../../../src/lib/config/watched-json-file.ts';
+import { SILENT } from '../../../src/lib/log/log.ts';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../src/verifier/images/known-images-file.ts';
 
 function imagesOf(json: unknown): KnownImagesFile {
   const path = join(mkdtempSync(join(tmpdir(), 'images-')), 'images.json');

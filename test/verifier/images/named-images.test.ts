@@ -4,14 +4,14 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { SILENT } from '../../../src/lib/log/log.js';
+import { SILENT } from '../../../src/lib/log/log.ts';
 import {
   ImageCacheFailure,
   MAX_DOWNLOADED_IMAGES,
   NamedImages,
   type NamedImagesOptions,
-} from '../../../src/verifier/images/named-images.js';
-import { cleanups } from '../../support/cleanups.js';
+} from '../../../src/verifier/images/named-images.ts';
+import { cleanups } from '../../support/cleanups.ts';
 import {
   archiveOf,
   changedAt,
@@ -20,8 +20,8 @@ import {
   serveArchive,
   SMALL_IMAGE,
   temporaryFolder,
-} from '../../support/images/small-image.js';
-import { refusedWith } from '../../support/refused-with.js';
+} from '../../support/images/small-image.ts';
+import { refusedWith } from '../../support/refused-with.ts';
 
 const MEMORY = 2 ** 32;
 const HASH = hashOf(SMALL_IMAGE);

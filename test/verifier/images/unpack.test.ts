@@ -1,9 +1,9 @@
 import { readdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect, it } from 'vitest';
-import { unpack } from '../../../src/verifier/images/unpack.js';
-import { temporaryFolder } from '../../support/images/small-image.js';
-import { tarOf } from '../../support/tar.js';
+import { unpack } from '../../../src/verifier/images/unpack.ts';
+import { temporaryFolder } from '../../support/images/small-image.ts';
+import { tarOf } from '../../support/tar.ts';
 
 async function* piecesOf(archive: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < archive.length; at += 1000) yield archive.subarray(at, at + 1000);

@@ -1,7 +1,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import { expect, it, vi } from 'vitest';
-import { MainThread } from '../../../src/verifier/pool/main-thread.js';
-import type { FromThread } from '../../../src/verifier/pool/messages.js';
+import { MainThread } from '../../../src/verifier/pool/main-thread.ts';
+import type { FromThread } from '../../../src/verifier/pool/messages.ts';
 
 it('keeps a genuine list for less than a second of either clock, and no other at all', async () => {
   const monotonic = vi.spyOn(performance, 'now').mockReturnValue(0);

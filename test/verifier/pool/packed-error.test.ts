@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { packError, unpackError } from '../../../src/verifier/pool/packed-error.js';
-import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
-import { messageChain } from '../../../src/lib/errors/base.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { VerificationError } from '../../../src/lib/errors/verification-error.js';
+import { packError, unpackError } from '../../../src/verifier/pool/packed-error.ts';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.ts';
+import { messageChain } from '../../../src/lib/errors/base.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
+import { ServiceError } from '../../../src/lib/errors/service-error.ts';
+import { VerificationError } from '../../../src/lib/errors/verification-error.ts';
 
 const crossed = (error: unknown): Error => unpackError(structuredClone(packError(error)));
 

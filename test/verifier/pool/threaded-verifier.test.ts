@@ -1,29 +1,29 @@
 import { afterEach, describe, expect, test } from 'vitest';
-import { ThreadResponder } from '../../../src/verifier/pool/thread-responder.js';
+import { ThreadResponder } from '../../../src/verifier/pool/thread-responder.ts';
 import {
   createThreadedVerifier,
   type ThreadedVerifier,
   type ThreadLimits,
-} from '../../../src/verifier/pool/threaded-verifier.js';
-import type { CertificateFetcher } from '../../../src/attestation/certificate-fetcher.js';
-import type { CollateralGetter } from '../../../src/attestation/collateral.js';
-import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
-import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import type { SentEvidence } from '../../../src/attestation/ra-tls/sent-evidence.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
-import { DstackError, messageChain } from '../../../src/lib/errors/base.js';
-import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
+} from '../../../src/verifier/pool/threaded-verifier.ts';
+import type { CertificateFetcher } from '../../../src/attestation/certificate-fetcher.ts';
+import type { CollateralGetter } from '../../../src/attestation/collateral.ts';
+import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.ts';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.ts';
+import type { Attestation } from '../../../src/attestation/evidence/attestation.ts';
+import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.ts';
+import { parseQuote } from '../../../src/attestation/tdx/quote.ts';
+import type { SentEvidence } from '../../../src/attestation/ra-tls/sent-evidence.ts';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.ts';
+import { stripForCertificate } from '../../../src/attestation/wire/strip.ts';
+import { DstackError, messageChain } from '../../../src/lib/errors/base.ts';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.ts';
 import {
   evidenceCertificates,
   evidenceCollateral,
   evidenceIndex,
   evidenceRoots,
-} from '../../support/attestation/evidence-index.js';
-import { vector } from '../../support/vectors.js';
+} from '../../support/attestation/evidence-index.ts';
+import { vector } from '../../support/vectors.ts';
 
 const LIMITS: ThreadLimits = { threads: 2, jobsPerThread: 4, workingPerThread: 2, queued: 64, deadlineMs: 15_000 };
 const started: ThreadedVerifier[] = [];

@@ -1,7 +1,7 @@
 // Calls the agent through a TypeScript SDK. The arguments are the SDK's package and the agent's socket.
 import { readFileSync } from 'node:fs';
-import type * as Sdk from '../../../../sdk/typescript/src/index.js';
-import { type AgentOrder, importPackage, takeOrders } from './orders.js';
+import type * as Sdk from '../../../../sdk/typescript/src/index.ts';
+import { type AgentOrder, importPackage, takeOrders } from './orders.ts';
 
 const [name = '', socket] = process.argv.slice(2);
 const { DstackClient } = await importPackage<typeof Sdk>(name);

@@ -2,9 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { Agent, request, type RequestOptions } from 'node:https';
 import { setDefaultCACertificates } from 'node:tls';
-import type * as Sdk from '../../../../sdk/typescript/src/index.js';
-import type * as Verify from '../../../../src/verifier/library.js';
-import { type EchoOrder, importPackage, takeOrders, type TlsSetUp, type Way } from './orders.js';
+import type * as Sdk from '../../../../sdk/typescript/src/index.ts';
+import type * as Verify from '../../../../src/verifier/library.ts';
+import { type EchoOrder, importPackage, takeOrders, type TlsSetUp, type Way } from './orders.ts';
 
 /** Makes one request, reads its whole response, and returns the length of that. */
 type Send = (body: Buffer<ArrayBuffer> | null) => Promise<number>;

@@ -4,8 +4,8 @@ import { writeFileSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import type * as Sdk from '../../../../sdk/typescript/src/index.js';
-import { importPackage, type Site, takeOrders } from './orders.js';
+import type * as Sdk from '../../../../sdk/typescript/src/index.ts';
+import { importPackage, type Site, takeOrders } from './orders.ts';
 
 const { DstackClient, mutualTls } = await importPackage<typeof Sdk>('@dstack/sdk');
 const [endpoint] = process.argv.slice(2);

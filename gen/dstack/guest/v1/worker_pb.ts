@@ -4,9 +4,9 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { InfoRequestSchema, InfoResponseSchema, VersionRequestSchema, VersionResponseSchema } from "./guest_pb.js";
-import { file_dstack_guest_v1_guest } from "./guest_pb.js";
-import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
+import type { InfoRequestSchema, InfoResponseSchema, VersionRequestSchema, VersionResponseSchema } from "./guest_pb.ts";
+import { file_dstack_guest_v1_guest } from "./guest_pb.ts";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
 /**

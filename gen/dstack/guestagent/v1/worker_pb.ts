@@ -4,9 +4,9 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { AppInfoSchema, GetQuoteResponseSchema, WorkerVersionSchema } from "./guest_agent_pb.js";
-import { file_dstack_guestagent_v1_guest_agent } from "./guest_agent_pb.js";
-import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
+import type { AppInfoSchema, GetQuoteResponseSchema, WorkerVersionSchema } from "./guest_agent_pb.ts";
+import { file_dstack_guestagent_v1_guest_agent } from "./guest_agent_pb.ts";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.ts";
 import type { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
 import type { Message } from "@bufbuild/protobuf";

@@ -4,11 +4,11 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { CreateBackupResponseSchema } from "./backup_pb.js";
-import { file_dstack_kms_v1_backup } from "./backup_pb.js";
-import type { BindSessionRequestSchema, BindSessionResponseSchema, GetKmsKeyRequestSchema, GetSessionEvidenceRequestSchema, KmsKeyResponseSchema, SessionChallengeSchema, SessionEvidenceSchema } from "./kms_pb.js";
-import { file_dstack_kms_v1_kms } from "./kms_pb.js";
-import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
+import type { CreateBackupResponseSchema } from "./backup_pb.ts";
+import { file_dstack_kms_v1_backup } from "./backup_pb.ts";
+import type { BindSessionRequestSchema, BindSessionResponseSchema, GetKmsKeyRequestSchema, GetSessionEvidenceRequestSchema, KmsKeyResponseSchema, SessionChallengeSchema, SessionEvidenceSchema } from "./kms_pb.ts";
+import { file_dstack_kms_v1_kms } from "./kms_pb.ts";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.ts";
 import type { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
 import type { Message } from "@bufbuild/protobuf";

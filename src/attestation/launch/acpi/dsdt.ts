@@ -1,7 +1,7 @@
-import { littleEndian } from '../little-endian.js';
-import { DSDT_TEMPLATES } from './dsdt-templates.js';
-import { EXPANDER_SLOT, type MachineShape, nodeOf } from './shape.js';
-import { ascii, integer, Templates, type Values } from './template.js';
+import { littleEndian } from '../little-endian.ts';
+import { DSDT_TEMPLATES } from './dsdt-templates.ts';
+import { EXPANDER_SLOT, type MachineShape, nodeOf } from './shape.ts';
+import { ascii, integer, Templates, type Values } from './template.ts';
 
 const PINS = [0, 1, 2, 3];
 const WINDOW_START = 0x3800_0000_0000;

@@ -1,5 +1,5 @@
-import { littleEndian } from '../little-endian.js';
-import { ascii } from './template.js';
+import { littleEndian } from '../little-endian.ts';
+import { ascii } from './template.ts';
 
 const TABLES = 'etc/acpi/tables';
 const RSDP = 'etc/acpi/rsdp';

@@ -1,6 +1,6 @@
-import type { JsonFields } from '../../../lib/encoding/json-fields.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { QEMU_9_1, type QemuVersion, qemuVersionOf } from '../qemu-version.js';
+import type { JsonFields } from '../../../lib/encoding/json-fields.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import { QEMU_9_1, type QemuVersion, qemuVersionOf } from '../qemu-version.ts';
 
 const MAX_CPUS = 4096;
 const MAX_BYTES = 2 ** 50;

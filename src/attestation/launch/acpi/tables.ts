@@ -1,13 +1,13 @@
-import { BoundedMap } from '../../../lib/async/bounded-map.js';
-import { littleEndian } from '../little-endian.js';
-import { sha384 } from '../sha384.js';
-import type { AcpiDigests } from '../tdx-registers.js';
-import { SPLIT_FROM } from '../td-hob.js';
-import { dsdt } from './dsdt.js';
-import { loaderOf, type Place, rsdpOf } from './loader.js';
-import { type MachineShape, nodeOf } from './shape.js';
-import { TABLE_TEMPLATES } from './table-templates.js';
-import { ascii, Templates } from './template.js';
+import { BoundedMap } from '../../../lib/async/bounded-map.ts';
+import { littleEndian } from '../little-endian.ts';
+import { sha384 } from '../sha384.ts';
+import type { AcpiDigests } from '../tdx-registers.ts';
+import { SPLIT_FROM } from '../td-hob.ts';
+import { dsdt } from './dsdt.ts';
+import { loaderOf, type Place, rsdpOf } from './loader.ts';
+import { type MachineShape, nodeOf } from './shape.ts';
+import { TABLE_TEMPLATES } from './table-templates.ts';
+import { ascii, Templates } from './template.ts';
 
 const LOW_MEMORY = 0x8000_0000;
 const HIGH_MEMORY = 0x1_0000_0000;

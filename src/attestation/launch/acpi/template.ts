@@ -1,5 +1,5 @@
-import { isBytes } from '../../../lib/encoding/bytes.js';
-import { littleEndian } from '../little-endian.js';
+import { isBytes } from '../../../lib/encoding/bytes.ts';
+import { littleEndian } from '../little-endian.ts';
 
 /** Bytes to insert, by name. */
 export type Values = Readonly<Record<string, Uint8Array>>;

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { notVerifiable } from '../refusals.js';
+import { notVerifiable } from '../refusals.ts';
 
 const CHUNK_BYTES = 2 ** 20;
 

@@ -1,5 +1,5 @@
 // A program for UEFI on x86-64, in Microsoft's PE format.
-import { type ByteSource, type Digests, digestsOf } from './byte-source.js';
+import { type ByteSource, type Digests, digestsOf } from './byte-source.ts';
 
 const X86_64 = 0x8664;
 const PE32_PLUS = 0x20b;

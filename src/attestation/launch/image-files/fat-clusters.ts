@@ -1,5 +1,5 @@
 // Where a FAT file system keeps the bytes of its files and folders (Microsoft's FAT specification, sections 3 and 4).
-import { ByteSource } from './byte-source.js';
+import { ByteSource } from './byte-source.ts';
 
 const SECTOR_SIZES = [512, 1024, 2048, 4096];
 const SECTORS_PER_CLUSTER = [1, 2, 4, 8, 16, 32, 64, 128];

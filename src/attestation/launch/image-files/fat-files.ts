@@ -1,6 +1,6 @@
 // The folders and names of a FAT file system (Microsoft's FAT specification, sections 6 and 7).
-import { ByteSource } from './byte-source.js';
-import { DIRECTORY_ENTRY_BYTES, FatClusters } from './fat-clusters.js';
+import { ByteSource } from './byte-source.ts';
+import { DIRECTORY_ENTRY_BYTES, FatClusters } from './fat-clusters.ts';
 
 /** In all folders together, with deleted entries and the parts of long names. dstack's images have eight. */
 const MAX_ENTRIES = 16_384;

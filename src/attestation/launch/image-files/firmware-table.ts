@@ -1,4 +1,4 @@
-import { notVerifiable } from '../refusals.js';
+import { notVerifiable } from '../refusals.ts';
 
 /** Bytes after the table with the firmware's descriptors. */
 const TAIL = 32;

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { littleEndian } from '../little-endian.js';
-import { type FirmwareMemory, firmwareMemory } from '../td-hob.js';
-import { malformed, sectionsIn } from './firmware-table.js';
+import { littleEndian } from '../little-endian.ts';
+import { type FirmwareMemory, firmwareMemory } from '../td-hob.ts';
+import { malformed, sectionsIn } from './firmware-table.ts';
 
 const PAGE = 4096;
 const CHUNK = 256;

@@ -1,14 +1,14 @@
 // What a TDX machine on Google Cloud measures when it boots a disk (docs/guides/gcp.md).
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { equalBytes } from '../../../lib/encoding/bytes.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { otherImage } from '../refusals.js';
-import { registerOf, sha384 } from '../sha384.js';
-import { ByteSource, type Digests, digestsOf } from './byte-source.js';
-import { EfiProgram } from './efi-program.js';
-import { readFatFiles } from './fat-files.js';
-import { readPartitionTable } from './partition-table.js';
-import { type StubEvents, stubEvents } from './systemd-stub.js';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { equalBytes } from '../../../lib/encoding/bytes.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { otherImage } from '../refusals.ts';
+import { registerOf, sha384 } from '../sha384.ts';
+import { ByteSource, type Digests, digestsOf } from './byte-source.ts';
+import { EfiProgram } from './efi-program.ts';
+import { readFatFiles } from './fat-files.ts';
+import { readPartitionTable } from './partition-table.ts';
+import { type StubEvents, stubEvents } from './systemd-stub.ts';
 
 const UKI_PATH = 'efi/boot/bootx64.efi';
 /** New stubs read new folders and kinds of file, so everything in these places counts. */

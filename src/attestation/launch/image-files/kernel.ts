@@ -1,6 +1,6 @@
-import { notVerifiable } from '../refusals.js';
-import { sha384 } from '../sha384.js';
-import { SPLIT_FROM } from '../td-hob.js';
+import { notVerifiable } from '../refusals.ts';
+import { sha384 } from '../sha384.ts';
+import { SPLIT_FROM } from '../td-hob.ts';
 
 const LEAST_BYTES = 4096;
 /** As in Windows; Linux kernels have fewer than ten. */

@@ -1,6 +1,6 @@
 // The GUID partition table (UEFI specification, chapter 5) of a disk with sectors of 512 bytes.
 import { crc32 } from 'node:zlib';
-import type { ByteSource } from './byte-source.js';
+import type { ByteSource } from './byte-source.ts';
 
 const SECTOR = 512;
 const HEADER_BYTES = 92;

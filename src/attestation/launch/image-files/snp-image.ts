@@ -1,8 +1,8 @@
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { sha384 } from '../sha384.js';
-import { addPage, DATA } from '../snp-digest.js';
-import { checkedSnpImage, type SnpImage } from '../snp-document.js';
-import { malformed, sectionsIn, tableEntry } from './firmware-table.js';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { sha384 } from '../sha384.ts';
+import { addPage, DATA } from '../snp-digest.ts';
+import { checkedSnpImage, type SnpImage } from '../snp-document.ts';
+import { malformed, sectionsIn, tableEntry } from './firmware-table.ts';
 
 const PAGE = 4096;
 const FIRMWARE_END = 0x1_0000_0000;

@@ -1,6 +1,6 @@
 // What systemd's stub measures of the unified kernel image (UKI) that it starts (docs/guides/gcp.md).
-import { type ByteSource, type Digests, digestsOf } from './byte-source.js';
-import { EfiProgram, type Section } from './efi-program.js';
+import { type ByteSource, type Digests, digestsOf } from './byte-source.ts';
+import { EfiProgram, type Section } from './efi-program.ts';
 
 /** The releases of systemd that changed what is measured. */
 export const STUB_SINCE = {

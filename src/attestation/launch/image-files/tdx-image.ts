@@ -1,8 +1,8 @@
-import { assertRootfsUnambiguous, commandLineDigest } from '../command-line.js';
-import { notVerifiable } from '../refusals.js';
-import type { TdxImage } from '../tdx-document.js';
-import { readTdxFirmware } from './firmware.js';
-import { kernelDigest, unpatchedKernelDigest } from './kernel.js';
+import { assertRootfsUnambiguous, commandLineDigest } from '../command-line.ts';
+import { notVerifiable } from '../refusals.ts';
+import type { TdxImage } from '../tdx-document.ts';
+import { readTdxFirmware } from './firmware.ts';
+import { kernelDigest, unpatchedKernelDigest } from './kernel.ts';
 
 /** The files of an OS image that a TDX guest boots. */
 export interface TdxBootFiles {

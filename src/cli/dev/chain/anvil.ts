@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { type DstackProcess, supervise } from '../child.js';
+import { type DstackProcess, supervise } from '../child.ts';
 
 export const DEVELOPMENT_CHAIN_ID = 31_337;
 

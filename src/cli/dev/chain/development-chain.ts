@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { HttpClient } from '../../../http/client/client.js';
-import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
-import { packageFolder } from '../../../lib/files/build-version.js';
+import { HttpClient } from '../../../http/client/client.ts';
+import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.ts';
+import { packageFolder } from '../../../lib/files/build-version.ts';
 
 /** Anvil's first account. It is unlocked, so nothing here signs. */
 export const OWNER: Hex = '0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266';

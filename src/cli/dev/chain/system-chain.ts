@@ -3,17 +3,17 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { type Call, type Hex, keccak, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
-import { APP, KMS } from '../../../kms/policy/chain/functions.js';
-import { developmentPpid } from '../../../simulator/tdx/tdx-pki.js';
-import { caPublicKey } from '../bootstrap.js';
-import { OTHER_APPS } from '../clients.js';
-import type { KmsMeasurement } from '../../fleet/machines/simulated-measurement.js';
-import { imageOf } from '../platforms.js';
-import type { Application, SystemChain, Workspace } from '../workspace.js';
-import { DEVELOPMENT_CHAIN_ID, startAnvil } from './anvil.js';
-import { DevelopmentChain } from './development-chain.js';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { type Call, type Hex, keccak, ZERO_HASH } from '../../../kms/policy/chain/abi.ts';
+import { APP, KMS } from '../../../kms/policy/chain/functions.ts';
+import { developmentPpid } from '../../../simulator/tdx/tdx-pki.ts';
+import { caPublicKey } from '../bootstrap.ts';
+import { OTHER_APPS } from '../clients.ts';
+import type { KmsMeasurement } from '../../fleet/machines/simulated-measurement.ts';
+import { imageOf } from '../platforms.ts';
+import type { Application, SystemChain, Workspace } from '../workspace.ts';
+import { DEVELOPMENT_CHAIN_ID, startAnvil } from './anvil.ts';
+import { DevelopmentChain } from './development-chain.ts';
 
 /** Follows from the owner's address and the order of deployment. */
 const CONTRACT: Hex = '0x9fe46736679d2d9a65f0992f2272de9f3c7fa6e0';

@@ -3,17 +3,17 @@
 import { chmodSync, linkSync, mkdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
-import { SILENT } from '../../../lib/log/log.js';
-import { loadNative } from '../../../native/loader.js';
-import { listenOnVsock } from '../../../native/vsock.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../simulator/roots.js';
-import { type Relay, startRelay } from '../../relay/relay.js';
-import { AGENT_PORT, AGENT_SERVICE } from '../../shared/compose/agent-service.js';
-import { type Table, tableOf } from '../../shared/compose/tree.js';
-import type { System } from '../bring-up.js';
-import { readSettings } from '../generated-files.js';
-import { docker, type Engine } from './engine.js';
-import { type GuestFiles, KEYS_FILE, writeReadable } from './guest-files.js';
+import { SILENT } from '../../../lib/log/log.ts';
+import { loadNative } from '../../../native/loader.ts';
+import { listenOnVsock } from '../../../native/vsock.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../simulator/roots.ts';
+import { type Relay, startRelay } from '../../relay/relay.ts';
+import { AGENT_PORT, AGENT_SERVICE } from '../../shared/compose/agent-service.ts';
+import { type Table, tableOf } from '../../shared/compose/tree.ts';
+import type { System } from '../bring-up.ts';
+import { readSettings } from '../generated-files.ts';
+import { docker, type Engine } from './engine.ts';
+import { type GuestFiles, KEYS_FILE, writeReadable } from './guest-files.ts';
 
 /** Where the container has the files of the simulation. */
 const INSIDE = '/etc/dstack-simulation';

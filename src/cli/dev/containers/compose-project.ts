@@ -3,20 +3,20 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual, stripVTControlCharacters } from 'node:util';
 import { z } from 'zod';
-import { allowedNames } from '../../../lib/crypto/sealed-env/allowed-envs.js';
-import { keptFileWarnings } from '../../env/kept-files.js';
-import { type ComposeSource, readDockerCompose } from '../../shared/compose/docker-compose.js';
-import { warningsOf } from '../../shared/compose/warnings/all.js';
-import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
-import { readNamed } from '../../run-command.js';
-import type { System } from '../bring-up.js';
-import type { ComposeApplication } from '../compose-application.js';
-import { AgentService } from './agent-service.js';
-import { docker, dockerAfterDeath, type DockerCall, type Engine } from './engine.js';
-import { asDelivered } from './environment-file.js';
-import { GuestFiles } from './guest-files.js';
-import { envFileOverride, imageOverride, mountOverride, refuseLaptopFiles } from './guest-paths.js';
-import { openSecrets, sealSecrets } from './secrets.js';
+import { allowedNames } from '../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { keptFileWarnings } from '../../env/kept-files.ts';
+import { type ComposeSource, readDockerCompose } from '../../shared/compose/docker-compose.ts';
+import { warningsOf } from '../../shared/compose/warnings/all.ts';
+import type { Variables } from '../../../lib/crypto/sealed-env/variables.ts';
+import { readNamed } from '../../run-command.ts';
+import type { System } from '../bring-up.ts';
+import type { ComposeApplication } from '../compose-application.ts';
+import { AgentService } from './agent-service.ts';
+import { docker, dockerAfterDeath, type DockerCall, type Engine } from './engine.ts';
+import { asDelivered } from './environment-file.ts';
+import { GuestFiles } from './guest-files.ts';
+import { envFileOverride, imageOverride, mountOverride, refuseLaptopFiles } from './guest-paths.ts';
+import { openSecrets, sealSecrets } from './secrets.ts';
 
 /** The options of `dstack dev --up`. */
 export interface Rehearsal {

@@ -1,6 +1,6 @@
 // A guest writes the opened secrets to `.decrypted-env`, and systemd reads that file for Compose. The two disagree on
 // line ends and backslashes, so a rehearsal takes the same way.
-import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
+import type { Variables } from '../../../lib/crypto/sealed-env/variables.ts';
 
 /** As the boot flow writes it (notes/guest-agent.md section 14). It leaves backslashes as they are. */
 export function environmentFileText(variables: Variables): string {

@@ -11,9 +11,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join, posix } from 'node:path';
-import type { ComposeApplication } from '../compose-application.js';
-import { environmentFileText } from './environment-file.js';
-import type { Secrets } from './secrets.js';
+import type { ComposeApplication } from '../compose-application.ts';
+import { environmentFileText } from './environment-file.ts';
+import type { Secrets } from './secrets.ts';
 
 /** What any Linux has, and a laptop has much like a guest. */
 const OF_THE_SYSTEM =

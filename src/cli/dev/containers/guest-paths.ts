@@ -1,11 +1,11 @@
 // A Compose file names paths of a guest. Override files point them at the folder that stands for one.
 import { isAbsolute, posix } from 'node:path';
 import { Document } from 'yaml';
-import { type Table, tableOf } from '../../shared/compose/tree.js';
-import type { ComposeSource } from '../../shared/compose/docker-compose.js';
-import { onMachine, pathsOf } from '../../shared/compose/warnings/paths.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import type { GuestFiles } from './guest-files.js';
+import { type Table, tableOf } from '../../shared/compose/tree.ts';
+import type { ComposeSource } from '../../shared/compose/docker-compose.ts';
+import { onMachine, pathsOf } from '../../shared/compose/warnings/paths.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import type { GuestFiles } from './guest-files.ts';
 
 type Guest = Pick<GuestFiles, 'root' | 'locate'>;
 

@@ -1,18 +1,18 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { allowedNames, checkValues } from '../../../lib/crypto/sealed-env/allowed-envs.js';
-import { AgentConnection } from '../../../../sdk/typescript/src/agent-connection.js';
-import { valueWarnings } from '../../env/value-warnings.js';
-import { sealEnv } from '../../../client/seal-env.js';
-import { MAX_ENVELOPE_BYTES } from '../../../lib/crypto/sealed-env/envelope.js';
-import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
-import { dotenvEntries } from '../../../lib/encoding/dotenv.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { decodeText } from '../../../lib/encoding/text.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import { readNamed } from '../../run-command.js';
-import type { System } from '../bring-up.js';
-import type { ComposeApplication } from '../compose-application.js';
+import { allowedNames, checkValues } from '../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { AgentConnection } from '../../../../sdk/typescript/src/agent-connection.ts';
+import { valueWarnings } from '../../env/value-warnings.ts';
+import { sealEnv } from '../../../client/seal-env.ts';
+import { MAX_ENVELOPE_BYTES } from '../../../lib/crypto/sealed-env/envelope.ts';
+import type { Variables } from '../../../lib/crypto/sealed-env/variables.ts';
+import { dotenvEntries } from '../../../lib/encoding/dotenv.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
+import { readNamed } from '../../run-command.ts';
+import type { System } from '../bring-up.ts';
+import type { ComposeApplication } from '../compose-application.ts';
 
 /** The file that a host would deliver, and what the guest finds in it. */
 export interface Secrets {

@@ -1,16 +1,16 @@
 // An application follows a new root with a version that pins it. Where nothing can stay, the activation needs that version.
-import { parseAppCompose } from '../../../guest-agent/app-compose.js';
-import type { AppEntry } from '../../shared/fleet-file/entries.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { newestServed } from '../../shared/fleet-folder/roots.js';
-import { bootsOnOldDisk, CANNOT_CONVERT, SEE_DISKS } from '../../shared/project/new-keys.js';
-import { finding, PersonMustAct, stoppedAt } from '../finding.js';
-import { type App, appFolder, readApps, readManifestOf, type Version } from '../folder/apps.js';
-import { readPolicy } from '../policy/change-policy.js';
-import { versionsOf } from '../policy/policy.js';
-import { policyOf } from '../policy/store-contents.js';
-import type { Run } from '../run.js';
-import { versionName } from './version-name.js';
+import { parseAppCompose } from '../../../guest-agent/app-compose.ts';
+import type { AppEntry } from '../../shared/fleet-file/entries.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { newestServed } from '../../shared/fleet-folder/roots.ts';
+import { bootsOnOldDisk, CANNOT_CONVERT, SEE_DISKS } from '../../shared/project/new-keys.ts';
+import { finding, PersonMustAct, stoppedAt } from '../finding.ts';
+import { type App, appFolder, readApps, readManifestOf, type Version } from '../folder/apps.ts';
+import { readPolicy } from '../policy/change-policy.ts';
+import { versionsOf } from '../policy/policy.ts';
+import { policyOf } from '../policy/store-contents.ts';
+import type { Run } from '../run.ts';
+import { versionName } from './version-name.ts';
 
 /** The newest root that the application's machines may have booted under; undefined if it has never had a version. */
 async function rootInUse({ fleet }: Run, { id: statedId }: AppEntry, app: App): Promise<number | undefined> {

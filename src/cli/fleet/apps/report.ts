@@ -1,13 +1,13 @@
 // The applications and their versions by name, for `dstack fleet status`.
-import { APPLY, type Finding, finding, POLICY } from '../finding.js';
-import { namesAppsOnChain } from '../policy/by-hand.js';
-import { readApps } from '../folder/apps.js';
-import { type PolicyView, versionsOf } from '../policy/policy.js';
-import type { Run } from '../run.js';
-import type { Picture } from '../state/picture.js';
-import { abandonedRequests, allowancesDue, creationsDue, revocationsDue } from './requests.js';
-import { versionName } from './version-name.js';
-import { inWords } from '../policy/change.js';
+import { APPLY, type Finding, finding, POLICY } from '../finding.ts';
+import { namesAppsOnChain } from '../policy/by-hand.ts';
+import { readApps } from '../folder/apps.ts';
+import { type PolicyView, versionsOf } from '../policy/policy.ts';
+import type { Run } from '../run.ts';
+import type { Picture } from '../state/picture.ts';
+import { abandonedRequests, allowancesDue, creationsDue, revocationsDue } from './requests.ts';
+import { versionName } from './version-name.ts';
+import { inWords } from '../policy/change.ts';
 
 export interface VersionRow {
   readonly name: string;

@@ -1,13 +1,13 @@
 // Turns the requests in apps.json into edits of the policy, and records those that the policy has.
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { type Finding, finding } from '../finding.js';
-import { type App, newApp, readApps, saveApps, type Version } from '../folder/apps.js';
-import { readChanges } from '../folder/changes.js';
-import { isOnChain } from '../policy/by-hand.js';
-import { type Edit, type EditOf, hasDecision } from '../policy/change.js';
-import { refused, type Run } from '../run.js';
-import { versionName } from './version-name.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { type Finding, finding } from '../finding.ts';
+import { type App, newApp, readApps, saveApps, type Version } from '../folder/apps.ts';
+import { readChanges } from '../folder/changes.ts';
+import { isOnChain } from '../policy/by-hand.ts';
+import { type Edit, type EditOf, hasDecision } from '../policy/change.ts';
+import { refused, type Run } from '../run.ts';
+import { versionName } from './version-name.ts';
 
 type Allowance = EditOf<'allow-version'>;
 

@@ -1,15 +1,15 @@
 // `dstack fleet revoke`. It needs only the policy, so that no fault of a machine holds it up.
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
-import { finding, PersonMustAct, REPEAT } from '../finding.js';
-import { type App, newApp, readApps, saveApps } from '../folder/apps.js';
-import { isOnChain } from '../policy/by-hand.js';
-import { findApp, proposeChange, readPolicy } from '../policy/change-policy.js';
-import { type PolicyView, versionsOf, type Wait } from '../policy/policy.js';
-import { refused, type Run } from '../run.js';
-import { hashesStarting } from './known-hashes.js';
-import { lastChangeNumber, revocationsDue } from './requests.js';
-import { readVersionName, versionName } from './version-name.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { LOSE_MUTUAL_TLS } from '../../delayed-effects.ts';
+import { finding, PersonMustAct, REPEAT } from '../finding.ts';
+import { type App, newApp, readApps, saveApps } from '../folder/apps.ts';
+import { isOnChain } from '../policy/by-hand.ts';
+import { findApp, proposeChange, readPolicy } from '../policy/change-policy.ts';
+import { type PolicyView, versionsOf, type Wait } from '../policy/policy.ts';
+import { refused, type Run } from '../run.ts';
+import { hashesStarting } from './known-hashes.ts';
+import { lastChangeNumber, revocationsDue } from './requests.ts';
+import { readVersionName, versionName } from './version-name.ts';
 
 /** Takes the next step of every requested revocation. Returns null once the policy has them all. */
 export async function continueRevocations(run: Run): Promise<Wait | null> {

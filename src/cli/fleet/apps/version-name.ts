@@ -1,5 +1,5 @@
 // A version is named by its hash, so that every copy of a fleet's folder gives it the same name.
-import { CommandError } from '../../../lib/errors/command-error.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
 
 export const shortHash = (composeHash: string): string => composeHash.slice(0, 12);
 

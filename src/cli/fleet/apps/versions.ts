@@ -1,16 +1,16 @@
 // Makes the files of an application's next version, and finds its hash.
-import { measureEnclave } from '../../image/enclave.js';
-import { init } from '../../init/command.js';
-import { kmsUrlsOf } from '../../shared/fleet-file/cloud-file.js';
-import type { AppEntry, FleetFile } from '../../shared/fleet-file/entries.js';
-import { osImageOf } from '../../shared/evidence/os-image.js';
-import { namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { platformRulesIn } from '../../shared/project/platforms.js';
-import { plainHex, readExpectIn } from '../../shared/project/project.js';
-import { allowedPlatforms } from '../../../attestation/platform-rules.js';
-import { terminalIo } from '../../terminal-io.js';
+import { measureEnclave } from '../../image/enclave.ts';
+import { init } from '../../init/command.ts';
+import { kmsUrlsOf } from '../../shared/fleet-file/cloud-file.ts';
+import type { AppEntry, FleetFile } from '../../shared/fleet-file/entries.ts';
+import { osImageOf } from '../../shared/evidence/os-image.ts';
+import { namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { platformRulesIn } from '../../shared/project/platforms.ts';
+import { plainHex, readExpectIn } from '../../shared/project/project.ts';
+import { allowedPlatforms } from '../../../attestation/platform-rules.ts';
+import { terminalIo } from '../../terminal-io.ts';
 import {
   type App,
   appFolder,
@@ -20,13 +20,13 @@ import {
   type Version,
   versionFolder,
   writeEnclaveFiles,
-} from '../folder/apps.js';
-import { gcpImageHash, saveCloudConfig, saveCloudProject, updateCloudProject } from '../folder/cloud-project.js';
-import { readMachines } from '../folder/machines.js';
-import { imageFolderOf, projectText } from '../machines/gcp/files.js';
-import { isOnChain } from '../policy/by-hand.js';
-import { refused, type Run } from '../run.js';
-import { shortHash, versionName } from './version-name.js';
+} from '../folder/apps.ts';
+import { gcpImageHash, saveCloudConfig, saveCloudProject, updateCloudProject } from '../folder/cloud-project.ts';
+import { readMachines } from '../folder/machines.ts';
+import { imageFolderOf, projectText } from '../machines/gcp/files.ts';
+import { isOnChain } from '../policy/by-hand.ts';
+import { refused, type Run } from '../run.ts';
+import { shortHash, versionName } from './version-name.ts';
 
 type Facts = Pick<Version, 'composeHash' | 'osImages' | 'platforms' | 'gcpProjects'>;
 

@@ -1,12 +1,12 @@
 // Makes the backups of a fleet. A backup is a folder in backups/, with the roots encrypted for the holders. The audit
 // logs are saved in audit/.
-import { confirmBackup, saveBackup } from '../../kms/backup/save.js';
-import { readBackup } from '../../../kms/backup/backup-file.js';
-import { PARTIAL_RECORD, readState } from '../../../kms/backup/backup-state.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { waitForFacts, whatWasNotChecked, wholeFleetIn } from '../state/demand.js';
-import { about, type Finding, finding, Stopped } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { confirmBackup, saveBackup } from '../../kms/backup/save.ts';
+import { readBackup } from '../../../kms/backup/backup-file.ts';
+import { PARTIAL_RECORD, readState } from '../../../kms/backup/backup-state.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { waitForFacts, whatWasNotChecked, wholeFleetIn } from '../state/demand.ts';
+import { about, type Finding, finding, Stopped } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
 import {
   addFleetFileToBackup,
   addPolicyToBackup,
@@ -14,20 +14,20 @@ import {
   folderOfBackup,
   lastBackup,
   readBackupText,
-} from '../folder/backups.js';
-import { auditFolder, backupsFolder } from '../../shared/fleet-folder/paths.js';
-import { saveWorkstation } from '../folder/workstation.js';
-import { judge } from '../judge/judge.js';
-import { settingsDifferingFromFile } from '../judge/health.js';
-import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.js';
-import { isNewestRootBackedUp } from '../judge/upkeep.js';
-import { sinceLastBackup } from './last-backup.js';
-import { fetchLateLogs } from '../logs/late-logs.js';
-import { observe, type Picture } from '../state/picture.js';
-import { policyCopy } from '../policy/store-contents.js';
-import { type Administered, answersOnAdminPort } from '../state/replicas.js';
-import { refused, type Run, warn } from '../run.js';
-import { mergeReturnedLogFiles, saveLogOf, warnOfGaps } from '../logs/saved-logs.js';
+} from '../folder/backups.ts';
+import { auditFolder, backupsFolder } from '../../shared/fleet-folder/paths.ts';
+import { saveWorkstation } from '../folder/workstation.ts';
+import { judge } from '../judge/judge.ts';
+import { settingsDifferingFromFile } from '../judge/health.ts';
+import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.ts';
+import { isNewestRootBackedUp } from '../judge/upkeep.ts';
+import { sinceLastBackup } from './last-backup.ts';
+import { fetchLateLogs } from '../logs/late-logs.ts';
+import { observe, type Picture } from '../state/picture.ts';
+import { policyCopy } from '../policy/store-contents.ts';
+import { type Administered, answersOnAdminPort } from '../state/replicas.ts';
+import { refused, type Run, warn } from '../run.ts';
+import { mergeReturnedLogFiles, saveLogOf, warnOfGaps } from '../logs/saved-logs.ts';
 
 interface SavedRoots {
   /** A sentence for the operator. */

@@ -1,18 +1,18 @@
 // Reads the backups in the fleet's folder, and compares the newest with the present state. A restore brings back the
 // policy and the served epochs of its backup, so an old backup undoes what came after it.
 import { isDeepStrictEqual } from 'node:util';
-import { readBackup } from '../../../kms/backup/backup-file.js';
-import { hashesIn, readState } from '../../../kms/backup/backup-state.js';
-import { verifyBackup } from '../../../kms/backup/signatures.js';
-import { hasHolders } from '../../../kms/backup/stored-backups.js';
-import { appEpochsOf } from '../../../kms/policy/file/file-epochs.js';
-import { policyDigest } from '../../../kms/policy/file/policy-digest.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { DstackError, orNull } from '../../../lib/errors/base.js';
-import { loadPolicyFile } from '../../policy/edit.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { backupsOf, folderOfBackup, lastBackup, policyInBackup, readBackupText } from '../folder/backups.js';
-import { readWorkstationFile } from '../folder/workstation.js';
+import { readBackup } from '../../../kms/backup/backup-file.ts';
+import { hashesIn, readState } from '../../../kms/backup/backup-state.ts';
+import { verifyBackup } from '../../../kms/backup/signatures.ts';
+import { hasHolders } from '../../../kms/backup/stored-backups.ts';
+import { appEpochsOf } from '../../../kms/policy/file/file-epochs.ts';
+import { policyDigest } from '../../../kms/policy/file/policy-digest.ts';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { DstackError, orNull } from '../../../lib/errors/base.ts';
+import { loadPolicyFile } from '../../policy/edit.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { backupsOf, folderOfBackup, lastBackup, policyInBackup, readBackupText } from '../folder/backups.ts';
+import { readWorkstationFile } from '../folder/workstation.ts';
 
 /**
  * Each application id in a backup, with its app epoch. For a damaged backup it returns null and does not throw, since

@@ -1,15 +1,15 @@
 // `dstack fleet recover`: the holders bring a lost workstation's folder back from a backup.
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
-import type { CommandIo } from '../../command-io.js';
-import type { CommandResult } from '../../command-result.js';
-import { readIdentities } from '../../kms/backup/inputs.js';
-import { readNamedFile } from '../../shared/fleet-folder/named-files.js';
-import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths.js';
-import { isFolder, readWorkstationFile, restoreWorkstation, saveShare } from '../folder/workstation.js';
-import { refused } from '../run.js';
-import { isShareOf, openWorkstation, type SavedFile, shareFor, type WorkstationFile } from './workstation-file.js';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
+import type { CommandIo } from '../../command-io.ts';
+import type { CommandResult } from '../../command-result.ts';
+import { readIdentities } from '../../kms/backup/inputs.ts';
+import { readNamedFile } from '../../shared/fleet-folder/named-files.ts';
+import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths.ts';
+import { isFolder, readWorkstationFile, restoreWorkstation, saveShare } from '../folder/workstation.ts';
+import { refused } from '../run.ts';
+import { isShareOf, openWorkstation, type SavedFile, shareFor, type WorkstationFile } from './workstation-file.ts';
 
 export interface RecoverOptions {
   readonly identity: readonly string[];

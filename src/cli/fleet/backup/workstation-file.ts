@@ -2,12 +2,12 @@
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { z } from 'zod';
-import { ageDecrypt, ageEncrypt, type AgeKey } from '../../../kms/backup/age.js';
-import type { BackupPolicy } from '../../../kms/backup/holders.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { WORKSTATION_FILE } from '../../shared/fleet-folder/paths.js';
-import { refused } from '../run.js';
+import { ageDecrypt, ageEncrypt, type AgeKey } from '../../../kms/backup/age.ts';
+import type { BackupPolicy } from '../../../kms/backup/holders.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { WORKSTATION_FILE } from '../../shared/fleet-folder/paths.ts';
+import { refused } from '../run.ts';
 
 const CIPHER = 'aes-256-gcm';
 /** Each key encrypts one message. */

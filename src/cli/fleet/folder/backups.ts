@@ -2,9 +2,9 @@
 import { existsSync, globSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
-import { keep, readKept } from '../../shared/fleet-folder/disk.js';
-import { backupsFolder, type Folder } from '../../shared/fleet-folder/paths.js';
+import { isDatabaseUrl } from '../../../policy-service/database/database-url.ts';
+import { keep, readKept } from '../../shared/fleet-folder/disk.ts';
+import { backupsFolder, type Folder } from '../../shared/fleet-folder/paths.ts';
 
 export const hasBackupsFolder = (fleet: Folder): boolean => existsSync(backupsFolder(fleet));
 export const folderOfBackup = (backup: string): string => dirname(backup);

@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import { keep, keepJson, readKeptJson } from '../../shared/fleet-folder/disk.js';
-import type { Folder } from '../../shared/fleet-folder/paths.js';
-import { type Code, CODES } from '../finding.js';
-import { editSchema } from '../policy/change.js';
-import { FATES } from '../policy/policy.js';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import { keep, keepJson, readKeptJson } from '../../shared/fleet-folder/disk.ts';
+import type { Folder } from '../../shared/fleet-folder/paths.ts';
+import { type Code, CODES } from '../finding.ts';
+import { editSchema } from '../policy/change.ts';
+import { FATES } from '../policy/policy.ts';
 
 const bytes = z.custom<Hex>((value) => typeof value === 'string' && /^0x[0-9a-f]*$/.test(value));
 

@@ -4,14 +4,14 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
-import { decodeExactText } from '../../../lib/encoding/text.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { keep, readKept } from '../../shared/fleet-folder/disk.js';
-import { type Folder, secretsFolder } from '../../shared/fleet-folder/paths.js';
-import { hideSecretsFromGit } from '../../shared/fleet-folder/records.js';
-import { APP_COMPOSE } from '../../shared/project/project.js';
-import { jsonText, type Machine } from './machines.js';
+import { parseIfJson } from '../../../lib/encoding/json-limits.ts';
+import { decodeExactText } from '../../../lib/encoding/text.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { keep, readKept } from '../../shared/fleet-folder/disk.ts';
+import { type Folder, secretsFolder } from '../../shared/fleet-folder/paths.ts';
+import { hideSecretsFromGit } from '../../shared/fleet-folder/records.ts';
+import { APP_COMPOSE } from '../../shared/project/project.ts';
+import { jsonText, type Machine } from './machines.ts';
 
 /** In place of .env, which `dstack-cloud` would encrypt to a key that it takes from whoever answers for the KMS. */
 export const NO_ENV_FILE = 'none: use dstack env seal';

@@ -2,12 +2,12 @@
 import { existsSync, globSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { z } from 'zod';
-import { readJson } from '../../../lib/encoding/json.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readNamed } from '../../run-command.js';
-import { keep, readKept } from '../../shared/fleet-folder/disk.js';
-import { type Folder, rootFile } from '../../shared/fleet-folder/paths.js';
-import { appFolder } from './apps.js';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readNamed } from '../../run-command.ts';
+import { keep, readKept } from '../../shared/fleet-folder/disk.ts';
+import { type Folder, rootFile } from '../../shared/fleet-folder/paths.ts';
+import { appFolder } from './apps.ts';
 
 /** The paths that the commands would write over, or take for their own records. */
 const OWN_PATHS = [

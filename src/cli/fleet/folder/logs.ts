@@ -4,14 +4,14 @@
 import { existsSync, globSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { z } from 'zod';
-import { type Fact, factSchema, type LogFacts } from '../../../kms/audit/log-facts.js';
-import { headerOfFile } from '../../../kms/audit/read-log.js';
-import { type LogSummary, summarize } from '../../../kms/audit/summary.js';
-import { SUMMARY_FILE } from '../../../kms/audit/summary-file.js';
-import { inCopy, mergeFiles } from '../../audit/copy-logs.js';
-import { withLogProgress } from '../../audit/log-progress.js';
-import { keepJson, readKeptJson } from '../../shared/fleet-folder/disk.js';
-import { auditFolder, type Folder, logFolder } from '../../shared/fleet-folder/paths.js';
+import { type Fact, factSchema, type LogFacts } from '../../../kms/audit/log-facts.ts';
+import { headerOfFile } from '../../../kms/audit/read-log.ts';
+import { type LogSummary, summarize } from '../../../kms/audit/summary.ts';
+import { SUMMARY_FILE } from '../../../kms/audit/summary-file.ts';
+import { inCopy, mergeFiles } from '../../audit/copy-logs.ts';
+import { withLogProgress } from '../../audit/log-progress.ts';
+import { keepJson, readKeptJson } from '../../shared/fleet-folder/disk.ts';
+import { auditFolder, type Folder, logFolder } from '../../shared/fleet-folder/paths.ts';
 
 const CALLERS = 'callers.json';
 const callersSchema = z.object({ callers: z.array(factSchema) });

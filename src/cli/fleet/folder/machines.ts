@@ -3,15 +3,15 @@ import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { loadConfigFile, parseConfig } from '../../../lib/config/load-file.js';
-import { hexText } from '../../../lib/config/values.js';
-import { decodeExactText } from '../../../lib/encoding/text.js';
-import { DstackError, messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { DurableFiles } from '../../../lib/files/durable-files.js';
-import { APP_COMPOSE } from '../../shared/project/project.js';
-import { keep, readKept } from '../../shared/fleet-folder/disk.js';
-import type { Folder } from '../../shared/fleet-folder/paths.js';
+import { loadConfigFile, parseConfig } from '../../../lib/config/load-file.ts';
+import { hexText } from '../../../lib/config/values.ts';
+import { decodeExactText } from '../../../lib/encoding/text.ts';
+import { DstackError, messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { DurableFiles } from '../../../lib/files/durable-files.ts';
+import { APP_COMPOSE } from '../../shared/project/project.ts';
+import { keep, readKept } from '../../shared/fleet-folder/disk.ts';
+import type { Folder } from '../../shared/fleet-folder/paths.ts';
 
 const RECORD = 'machine.json';
 

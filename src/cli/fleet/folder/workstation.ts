@@ -2,23 +2,23 @@
 // control of a fleet.
 import { existsSync, globSync, readdirSync, statSync } from 'node:fs';
 import { basename, join, relative, resolve } from 'node:path';
-import type { BackupPolicy } from '../../../kms/backup/holders.js';
-import { adminTokenIn } from '../../../kms/config/admin-config.js';
-import { isDatabaseUrl, readDatabaseUrl } from '../../../policy-service/database/database-url.js';
-import { valueAt } from '../../../lib/config/merge.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { COPIED_FILES } from '../../shared/fleet-file/machine-settings.js';
-import { readMachines } from './machines.js';
-import { keep, keepJson, MAX_FILE_BYTES, readKeptJson } from '../../shared/fleet-folder/disk.js';
+import type { BackupPolicy } from '../../../kms/backup/holders.ts';
+import { adminTokenIn } from '../../../kms/config/admin-config.ts';
+import { isDatabaseUrl, readDatabaseUrl } from '../../../policy-service/database/database-url.ts';
+import { valueAt } from '../../../lib/config/merge.ts';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { COPIED_FILES } from '../../shared/fleet-file/machine-settings.ts';
+import { readMachines } from './machines.ts';
+import { keep, keepJson, MAX_FILE_BYTES, readKeptJson } from '../../shared/fleet-folder/disk.ts';
 import {
   type SavedFile,
   sealWorkstation,
   type WorkstationFile,
   workstationSchema,
-} from '../backup/workstation-file.js';
-import { refused } from '../run.js';
-import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths.js';
+} from '../backup/workstation-file.ts';
+import { refused } from '../run.ts';
+import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths.ts';
 
 /** The files to save. The policy is not among them, since a recovery must not replace the live policy by an old one. */
 const STATE = [

@@ -1,9 +1,9 @@
 // Who besides the operator could decide about keys or administer a replica, and could the operator lose control?
-import { BACKUP, type Finding, finding } from '../finding.js';
-import type { Machine } from '../folder/machines.js';
-import { commandDuring } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
-import { namesOf, serves, type Serving } from '../state/replicas.js';
+import { BACKUP, type Finding, finding } from '../finding.ts';
+import type { Machine } from '../folder/machines.ts';
+import { commandDuring } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
+import { namesOf, serves, type Serving } from '../state/replicas.ts';
 
 export function* accessFindings(picture: Picture): Iterable<Finding> {
   yield* policyPinFindings(picture);

@@ -1,15 +1,15 @@
 // Would an application lose its keys (be stranded) when the next root is activated, and does one stay on a leaked root?
-import { type Applications, judgeApplications } from '../../../kms/rotation/application-report.js';
-import { awaitedEpoch } from '../../../kms/epochs/epoch-report.js';
-import { appList, type KeyHistory } from '../../../kms/rotation/key-history.js';
-import { shellWord } from '../../shell-word.js';
-import type { FleetApplications } from '../state/applications.js';
-import { type Finding, finding, POLICY } from '../finding.js';
-import type { Picture } from '../state/picture.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { namesAppsOnChain } from '../policy/by-hand.js';
-import { versionsIn } from '../policy/policy-versions.js';
-import { type Administered, answersOnAdminPort, namesOf } from '../state/replicas.js';
+import { type Applications, judgeApplications } from '../../../kms/rotation/application-report.ts';
+import { awaitedEpoch } from '../../../kms/epochs/epoch-report.ts';
+import { appList, type KeyHistory } from '../../../kms/rotation/key-history.ts';
+import { shellWord } from '../../shell-word.ts';
+import type { FleetApplications } from '../state/applications.ts';
+import { type Finding, finding, POLICY } from '../finding.ts';
+import type { Picture } from '../state/picture.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { namesAppsOnChain } from '../policy/by-hand.ts';
+import { versionsIn } from '../policy/policy-versions.ts';
+import { type Administered, answersOnAdminPort, namesOf } from '../state/replicas.ts';
 
 const HOW_TO_LEAVE = 'see "Leave the leaked root" in docs/guides/after-a-leak.md';
 

@@ -1,10 +1,10 @@
 // Will each replica's disk hold its audit log? A forecast stops no step.
-import { shellWord } from '../../shell-word.js';
-import { BACKUP, type Finding, finding } from '../finding.js';
-import { CURRENT_CA, HERE, logFolder } from '../../shared/fleet-folder/paths.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
-import { answersOnAdminPort, namesOf, type Serving } from '../state/replicas.js';
+import { shellWord } from '../../shell-word.ts';
+import { BACKUP, type Finding, finding } from '../finding.ts';
+import { CURRENT_CA, HERE, logFolder } from '../../shared/fleet-folder/paths.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
+import { answersOnAdminPort, namesOf, type Serving } from '../state/replicas.ts';
 
 /** Two weeks to act, and one for the error of the forecast. deploy/monitoring/alerts.yaml has the same. */
 const WARNING_DAYS = 21;

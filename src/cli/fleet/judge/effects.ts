@@ -1,12 +1,12 @@
 // One cause often fails several checks. These functions shorten a report for people to the findings that name causes.
 // No decision depends on them, and the JSON of `status` has every problem.
-import { withRemedies } from '../../remedies.js';
-import { type Code, type Fact, factOf, type Finding } from '../finding.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
-import { answersOnAdminPort, serves } from '../state/replicas.js';
-import { isRefusedByPolicy, textOfCheck } from './health.js';
-import { isFolderBehindPolicy } from './policy.js';
+import { withRemedies } from '../../remedies.ts';
+import { type Code, type Fact, factOf, type Finding } from '../finding.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
+import { answersOnAdminPort, serves } from '../state/replicas.ts';
+import { isRefusedByPolicy, textOfCheck } from './health.ts';
+import { isFolderBehindPolicy } from './policy.ts';
 
 /** These codes say that the replicas get no usable answer from their policy. */
 const POLICY_FAILURES: readonly Code[] = ['REVISION_LOST', 'POLICY_BEHIND', 'POLICY_SILENT'];

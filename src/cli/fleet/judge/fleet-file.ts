@@ -1,6 +1,6 @@
 // Is fleet.toml an old copy, or does it bring back a value that was replaced?
-import { type Finding, finding } from '../finding.js';
-import type { Picture } from '../state/picture.js';
+import { type Finding, finding } from '../finding.ts';
+import type { Picture } from '../state/picture.ts';
 
 const PUT_NEWEST_BACK =
   'Put the newest fleet.toml back. Each folder in backups/ has a copy from the time of that backup.';

@@ -1,11 +1,11 @@
 // Is a replica fit to release keys, by its own checks, by its comparison with its peers, and by its settings?
-import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
-import { APPLY, type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import type { Machine } from '../folder/machines.js';
-import { isOfEarlierRelease, measurementsOf } from '../machines/machines.js';
-import { commandDuring } from '../leak/open-leak.js';
-import type { Picture, Store } from '../state/picture.js';
+import { sharedSettings } from '../../../kms/replicas/shared-settings.ts';
+import { APPLY, type Finding, finding } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import type { Machine } from '../folder/machines.ts';
+import { isOfEarlierRelease, measurementsOf } from '../machines/machines.ts';
+import { commandDuring } from '../leak/open-leak.ts';
+import type { Picture, Store } from '../state/picture.ts';
 import {
   type Administered,
   answersOnAdminPort,
@@ -13,8 +13,8 @@ import {
   type ReportedFinding,
   serves,
   type Serving,
-} from '../state/replicas.js';
-import { howToMakeRoom } from './disks.js';
+} from '../state/replicas.ts';
+import { howToMakeRoom } from './disks.ts';
 
 /**
  * Reports a replica's failed checks, its own findings about epochs and peers, and the settings in which it differs from

@@ -1,11 +1,11 @@
 // A copy with the lost revisions lacks the edits that were made after the restore. These steps repeat them in it.
-import { changedLines, without } from '../../policy/edit.js';
-import { leakedWords } from '../../policy/later-epochs.js';
-import { shellWord } from '../../shell-word.js';
-import { measurementsOf } from '../machines/machines.js';
-import type { NewerCopy } from '../policy/newer-copy.js';
-import type { Picture } from '../state/picture.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+import { changedLines, without } from '../../policy/edit.ts';
+import { leakedWords } from '../../policy/later-epochs.ts';
+import { shellWord } from '../../shell-word.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import type { NewerCopy } from '../policy/newer-copy.ts';
+import type { Picture } from '../state/picture.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
 
 interface Revocation {
   readonly hash: string;

@@ -1,7 +1,7 @@
 // Has a version from before a leak escaped its revocation?
-import { BACKUP, type Finding, finding } from '../finding.js';
-import { partialCopyText } from '../leak/open-leak.js';
-import type { LeakedApp, Picture } from '../state/picture.js';
+import { BACKUP, type Finding, finding } from '../finding.ts';
+import { partialCopyText } from '../leak/open-leak.ts';
+import type { LeakedApp, Picture } from '../state/picture.ts';
 
 /** A version from before an application's leak that has had the new keys, or that the policy still allows. */
 interface EscapedVersion {

@@ -1,13 +1,13 @@
 // Is each entry of fleet.toml one machine of its own, which answers, and is as the file describes it? An adopted
 // machine was made by hand. Every other machine is described: the commands wrote its files, which never change
 // afterwards.
-import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { type Machine, recordFile } from '../folder/machines.js';
-import { adoptAgainAdvice, changedUrlAdvice, differsFromFile } from '../machines/machines.js';
-import { commandDuring, isReplacingRoot } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
-import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../state/replicas.js';
+import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { type Machine, recordFile } from '../folder/machines.ts';
+import { adoptAgainAdvice, changedUrlAdvice, differsFromFile } from '../machines/machines.ts';
+import { commandDuring, isReplacingRoot } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
+import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../state/replicas.ts';
 
 const ADD_SUCCESSORS = 'Add two new replicas to the fleet file, or undo that change';
 const REMOVE_OUTDATED =

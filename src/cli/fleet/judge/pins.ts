@@ -3,15 +3,15 @@
 // its own pins vouch.
 import { X509Certificate } from 'node:crypto';
 import { z } from 'zod';
-import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { type Finding, finding } from '../finding.js';
-import { leavesOf } from '../../shared/fleet-file/machine-settings.js';
-import type { Machine } from '../folder/machines.js';
-import { measurementsOf } from '../machines/machines.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
-import { namesOf } from '../state/replicas.js';
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { type Finding, finding } from '../finding.ts';
+import { leavesOf } from '../../shared/fleet-file/machine-settings.ts';
+import type { Machine } from '../folder/machines.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
+import { namesOf } from '../state/replicas.ts';
 
 /** All of this is in the fleet's folder, so `apply` can judge it before it describes a machine. */
 type Records = Pick<Picture, 'fleet' | 'machines' | 'retired' | 'roots' | 'newestServed' | 'firstSafeEpoch' | 'leak'>;

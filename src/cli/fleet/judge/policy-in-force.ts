@@ -1,10 +1,10 @@
 // Is the policy that fleet.toml names the one that the replicas decide by? If not, which of the two is newer?
-import { MAX_REVISION } from '../../../kms/authorization/revision.js';
-import { renumberCommand } from '../../policy-recovery.js';
-import { shellWord } from '../../shell-word.js';
-import { type Finding, finding } from '../finding.js';
-import type { Store } from '../state/picture.js';
-import { namesOf, type Serving } from '../state/replicas.js';
+import { MAX_REVISION } from '../../../kms/authorization/revision.ts';
+import { renumberCommand } from '../../policy-recovery.ts';
+import { shellWord } from '../../shell-word.ts';
+import { type Finding, finding } from '../finding.ts';
+import type { Store } from '../state/picture.ts';
+import { namesOf, type Serving } from '../state/replicas.ts';
 
 /** How a policy file differs from the policy in force. */
 interface Difference {

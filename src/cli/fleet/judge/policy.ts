@@ -1,18 +1,18 @@
 // Is the workstation's policy in force on every replica, and does it allow nothing that this workstation has seen
 // revoked?
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { shellWord } from '../../shell-word.js';
-import type { RolledBackApp } from '../state/app-epochs.js';
-import { type Finding, finding, POLICY } from '../finding.js';
-import type { Machine } from '../folder/machines.js';
-import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
-import { isOnChain, kmsCommand, namesAppsOnChain } from '../policy/by-hand.js';
-import { measurementsOf } from '../machines/machines.js';
-import type { Picture, Store } from '../state/picture.js';
-import { versionsIn } from '../policy/policy-versions.js';
-import { answersOnAdminPort, type Replica, serves, type Serving } from '../state/replicas.js';
-import { lossOf } from './lost-revisions.js';
-import { inForceFindings, mergeAdvice } from './policy-in-force.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { shellWord } from '../../shell-word.ts';
+import type { RolledBackApp } from '../state/app-epochs.ts';
+import { type Finding, finding, POLICY } from '../finding.ts';
+import type { Machine } from '../folder/machines.ts';
+import { CURRENT_CA } from '../../shared/fleet-folder/paths.ts';
+import { isOnChain, kmsCommand, namesAppsOnChain } from '../policy/by-hand.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import type { Picture, Store } from '../state/picture.ts';
+import { versionsIn } from '../policy/policy-versions.ts';
+import { answersOnAdminPort, type Replica, serves, type Serving } from '../state/replicas.ts';
+import { lossOf } from './lost-revisions.ts';
+import { inForceFindings, mergeAdvice } from './policy-in-force.ts';
 
 /** If no replica remembers revisions, only the running policy service knows that the policy has lost one. */
 const READ_LOG_FIRST =

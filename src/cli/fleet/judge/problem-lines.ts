@@ -1,7 +1,7 @@
 // Prints the problems of `dstack fleet status`, so that each cause has one line that begins with "PROBLEM".
-import { type Code, type Finding, linesOf } from '../finding.js';
-import { editLines, isLostRevocation, type LostEdit, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';
-import type { Picture } from '../state/picture.js';
+import { type Code, type Finding, linesOf } from '../finding.ts';
+import { editLines, isLostRevocation, type LostEdit, lostEdits, replaceFileCommand } from '../policy/lost-edits.ts';
+import type { Picture } from '../state/picture.ts';
 
 /** Each of these says that the policy may be an old copy, and how to get the newest one back. */
 const OLD_POLICY: readonly Code[] = ['POLICY_DIFFERS', 'POLICY_WENT_BACK'];

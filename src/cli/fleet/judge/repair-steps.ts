@@ -1,14 +1,14 @@
 // The one procedure that repairs a policy which has gone back. Commands are indented, so that they can be pasted in order.
-import { MAX_REVISION, type Revision, writeRevision } from '../../../kms/authorization/revision.js';
-import { HIGHEST_GUIDE, RECOVERY_GUIDE, renumberCommand } from '../../policy-recovery.js';
-import { shellWord } from '../../shell-word.js';
-import { policyDraft } from '../../shared/fleet-folder/paths.js';
-import { editLines, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';
-import type { NewerCopy } from '../policy/newer-copy.js';
-import type { Picture, Store } from '../state/picture.js';
-import { laterEditSteps } from './later-edits.js';
-import { highestOf, type Loss } from './lost-revisions.js';
-import { lostRevocations } from './policy.js';
+import { MAX_REVISION, type Revision, writeRevision } from '../../../kms/authorization/revision.ts';
+import { HIGHEST_GUIDE, RECOVERY_GUIDE, renumberCommand } from '../../policy-recovery.ts';
+import { shellWord } from '../../shell-word.ts';
+import { policyDraft } from '../../shared/fleet-folder/paths.ts';
+import { editLines, lostEdits, replaceFileCommand } from '../policy/lost-edits.ts';
+import type { NewerCopy } from '../policy/newer-copy.ts';
+import type { Picture, Store } from '../state/picture.ts';
+import { laterEditSteps } from './later-edits.ts';
+import { highestOf, type Loss } from './lost-revisions.ts';
+import { lostRevocations } from './policy.ts';
 
 const NO_COPY =
   'No backup in this folder has a revision that the policy lacks. If a colleague has one, copy it into backups/, and run `dstack fleet status` again.';

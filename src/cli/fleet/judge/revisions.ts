@@ -1,14 +1,14 @@
 // Reports a policy that has lost a revision, as when an old copy was put back. A replica that has seen that revision
 // releases no keys. One that has not may go on serving by the old copy.
-import type { Revision } from '../../../kms/authorization/revision.js';
-import { renumberCommand } from '../../policy-recovery.js';
-import { shellWord } from '../../shell-word.js';
-import { type Finding, finding } from '../finding.js';
-import type { Picture, Store } from '../state/picture.js';
-import { namesOf, serves, type Serving } from '../state/replicas.js';
-import { highestOf, type Loss, lossOf, ownRevision } from './lost-revisions.js';
-import { servingAdvice } from './policy-in-force.js';
-import { repairSteps } from './repair-steps.js';
+import type { Revision } from '../../../kms/authorization/revision.ts';
+import { renumberCommand } from '../../policy-recovery.ts';
+import { shellWord } from '../../shell-word.ts';
+import { type Finding, finding } from '../finding.ts';
+import type { Picture, Store } from '../state/picture.ts';
+import { namesOf, serves, type Serving } from '../state/replicas.ts';
+import { highestOf, type Loss, lossOf, ownRevision } from './lost-revisions.ts';
+import { servingAdvice } from './policy-in-force.ts';
+import { repairSteps } from './repair-steps.ts';
 
 const KEEP_RUNNING = 'Do not restart the policy service, which would forget that revision.';
 

@@ -1,9 +1,9 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
-import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
-import { commandDuring, isReplacingRoot } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
-import { newestHeldRootEpoch, serves, type Serving } from '../state/replicas.js';
-import { healthFindings } from './health.js';
+import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.ts';
+import { commandDuring, isReplacingRoot } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
+import { newestHeldRootEpoch, serves, type Serving } from '../state/replicas.ts';
+import { healthFindings } from './health.ts';
 
 /**
  * The newest root epoch that every replica must hold: the highest that the policy has registered, or that a replica

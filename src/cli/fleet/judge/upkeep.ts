@@ -1,12 +1,12 @@
 // Finds faults in the routine care of a fleet: wrong clocks, the replicas' own warnings, and missing backups. They stop
 // no command, but cost something if nobody corrects them.
-import { hex } from '../../../lib/encoding/hex.js';
-import { shellWord } from '../../shell-word.js';
-import { BACKUP, type Finding, finding } from '../finding.js';
-import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
-import { commandDuring } from '../leak/open-leak.js';
-import type { Picture } from '../state/picture.js';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { shellWord } from '../../shell-word.ts';
+import { BACKUP, type Finding, finding } from '../finding.ts';
+import { hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { CURRENT_CA } from '../../shared/fleet-folder/paths.ts';
+import { commandDuring } from '../leak/open-leak.ts';
+import type { Picture } from '../state/picture.ts';
 import {
   type Administered,
   answersOnAdminPort,
@@ -15,9 +15,9 @@ import {
   type Replica,
   serves,
   type Serving,
-} from '../state/replicas.js';
-import { howToGiveToken, howToMakeRoom } from './disks.js';
-import { textOfCheck } from './health.js';
+} from '../state/replicas.ts';
+import { howToGiveToken, howToMakeRoom } from './disks.ts';
+import { textOfCheck } from './health.ts';
 
 /** Milliseconds. A token lasts as long by default. */
 const CLOCK_TOLERANCE_MS = 300_000;

@@ -1,17 +1,17 @@
 // The advice for each step after the leak of a root. The planner and rotate-leaked.ts decide when to give it.
-import { allowAdvice } from '../apps/versions.js';
-import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
-import { type Finding, finding, PersonMustAct } from '../finding.js';
-import { type FleetFile, hasDatabase, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { caFile, currentCaFile, policyBeforeActivationFile } from '../../shared/fleet-folder/paths.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import { AFTER_LEAK, isReplacingRoot } from './open-leak.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import type { AllowedVersion } from '../policy/policy-versions.js';
-import { isInFleetFile, namesOf, type Serving } from '../state/replicas.js';
-import type { TokenKeys } from '../rotation/token-keys.js';
+import { allowAdvice } from '../apps/versions.ts';
+import { LOSE_MUTUAL_TLS } from '../../delayed-effects.ts';
+import { type Finding, finding, PersonMustAct } from '../finding.ts';
+import { type FleetFile, hasDatabase, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { caFile, currentCaFile, policyBeforeActivationFile } from '../../shared/fleet-folder/paths.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import { AFTER_LEAK, isReplacingRoot } from './open-leak.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import type { AllowedVersion } from '../policy/policy-versions.ts';
+import { isInFleetFile, namesOf, type Serving } from '../state/replicas.ts';
+import type { TokenKeys } from '../rotation/token-keys.ts';
 
 export const UNREAD_POLICY =
   'The new root was activated without a change of this folder, so it is not checked that the earlier versions are revoked. Revoke every earlier version yourself, with `dstack chain revoke`.';

@@ -1,22 +1,22 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
-import { readPast, versionsBeforeRoot } from '../../policy/past.js';
-import { wholeFleet } from '../state/demand.js';
-import { BACKUP } from '../finding.js';
-import { noteUnfetchedLog, readMachines, retireMachine } from '../folder/machines.js';
-import { returnedLogsFolder } from '../../shared/fleet-folder/paths.js';
-import { addVersionsToLeak, recordsOf, saveUncheckedLeak } from '../../shared/fleet-folder/records.js';
-import { lookAt } from '../state/look.js';
-import { AFTER_LEAK, noteIncompleteLogs } from './open-leak.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { allowedComposeHashes } from '../policy/store-contents.js';
+import { readPast, versionsBeforeRoot } from '../../policy/past.ts';
+import { wholeFleet } from '../state/demand.ts';
+import { BACKUP } from '../finding.ts';
+import { noteUnfetchedLog, readMachines, retireMachine } from '../folder/machines.ts';
+import { returnedLogsFolder } from '../../shared/fleet-folder/paths.ts';
+import { addVersionsToLeak, recordsOf, saveUncheckedLeak } from '../../shared/fleet-folder/records.ts';
+import { lookAt } from '../state/look.ts';
+import { AFTER_LEAK, noteIncompleteLogs } from './open-leak.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { allowedComposeHashes } from '../policy/store-contents.ts';
 import {
   type Administered,
   answersOnAdminPort,
   isInFleetFile,
   listedNamesByMeasurement,
   serves,
-} from '../state/replicas.js';
-import { refused, type Run } from '../run.js';
+} from '../state/replicas.ts';
+import { refused, type Run } from '../run.ts';
 import {
   mergeReturnedLogFiles,
   noteSavedLog,
@@ -24,7 +24,7 @@ import {
   saveLogOf,
   trySaveLogOf,
   warnOfMissingRecords,
-} from '../logs/saved-logs.js';
+} from '../logs/saved-logs.ts';
 
 /** One release of the root keys, as an audit log records it. */
 interface Handover {

@@ -1,32 +1,32 @@
 // Makes the root that follows a leak, and puts it in force. The old machines are those from before the leak, which have
 // left fleet.toml.
-import { readPast, versionsBeforeRoot } from '../../policy/past.js';
-import { ensureBackup } from '../backup/backup.js';
-import { askForEmptyDisk } from './leak-advice.js';
-import { checkHandovers, retireOldMachines } from './leak-logs.js';
-import { openLeak } from './open-leak.js';
-import { allowancesWithActivation, removalsBeforeRoot } from '../apps/requests.js';
-import { readApps } from '../folder/apps.js';
-import { listsOf } from '../policy/chain-lists.js';
-import { DEPLOY_AGAIN } from '../finding.js';
-import { readMachines } from '../folder/machines.js';
+import { readPast, versionsBeforeRoot } from '../../policy/past.ts';
+import { ensureBackup } from '../backup/backup.ts';
+import { askForEmptyDisk } from './leak-advice.ts';
+import { checkHandovers, retireOldMachines } from './leak-logs.ts';
+import { openLeak } from './open-leak.ts';
+import { allowancesWithActivation, removalsBeforeRoot } from '../apps/requests.ts';
+import { readApps } from '../folder/apps.ts';
+import { listsOf } from '../policy/chain-lists.ts';
+import { DEPLOY_AGAIN } from '../finding.ts';
+import { readMachines } from '../folder/machines.ts';
 import {
   addVersionsToLeak,
   recordsOf,
   saveLeak,
   savePolicyBeforeActivation,
-} from '../../shared/fleet-folder/records.js';
-import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from '../machines/handover.js';
-import { demandOldMachine } from './leak-source.js';
-import { lookAt } from '../state/look.js';
-import { measurementsOf } from '../machines/machines.js';
-import { changePolicy, readPolicy } from '../policy/change-policy.js';
-import { activation, type Change, registration } from '../policy/change.js';
-import { allowedComposeHashes, policyCopy } from '../policy/store-contents.js';
-import { answersOnAdminPort, listedNamesByMeasurement, type Replica } from '../state/replicas.js';
-import { refused, type Run } from '../run.js';
-import { isSameRoot, trustRootInSetup } from '../state/trusted-roots.js';
+} from '../../shared/fleet-folder/records.ts';
+import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from '../machines/handover.ts';
+import { demandOldMachine } from './leak-source.ts';
+import { lookAt } from '../state/look.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import { changePolicy, readPolicy } from '../policy/change-policy.ts';
+import { activation, type Change, registration } from '../policy/change.ts';
+import { allowedComposeHashes, policyCopy } from '../policy/store-contents.ts';
+import { answersOnAdminPort, listedNamesByMeasurement, type Replica } from '../state/replicas.ts';
+import { refused, type Run } from '../run.ts';
+import { isSameRoot, trustRootInSetup } from '../state/trusted-roots.ts';
 
 /**
  * Has a new machine join an old one, and create the root that follows the leak in the same call. A repeated run finds

@@ -1,21 +1,21 @@
 // A new machine makes the root after a leak while it joins an old machine, which is one from before the leak. So an old
 // machine must have the keys, or get them from a backup.
-import { leakedTokenHash } from '../machines/admin-tokens.js';
-import { finding, type Finding, PersonMustAct } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { hasMark, readMachines } from '../folder/machines.js';
-import { type Leak, saveLeak } from '../../shared/fleet-folder/records.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { restoreAdvice } from '../judge/machines.js';
-import { lookAt } from '../state/look.js';
-import { describeMachine, measurementsOf } from '../machines/machines.js';
-import { changePolicy, readPolicy } from '../policy/change-policy.js';
-import { measurementsInForce } from '../policy/policy.js';
-import { allowance, noLongerAllowed } from '../machines/allowance.js';
-import { deploymentAdvice } from '../machines/host.js';
-import { isInFleetFile, lacksKeys, type NotServing, serves } from '../state/replicas.js';
-import { openLeak } from './open-leak.js';
-import { refused, type Run } from '../run.js';
+import { leakedTokenHash } from '../machines/admin-tokens.ts';
+import { finding, type Finding, PersonMustAct } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { hasMark, readMachines } from '../folder/machines.ts';
+import { type Leak, saveLeak } from '../../shared/fleet-folder/records.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { restoreAdvice } from '../judge/machines.ts';
+import { lookAt } from '../state/look.ts';
+import { describeMachine, measurementsOf } from '../machines/machines.ts';
+import { changePolicy, readPolicy } from '../policy/change-policy.ts';
+import { measurementsInForce } from '../policy/policy.ts';
+import { allowance, noLongerAllowed } from '../machines/allowance.ts';
+import { deploymentAdvice } from '../machines/host.ts';
+import { isInFleetFile, lacksKeys, type NotServing, serves } from '../state/replicas.ts';
+import { openLeak } from './open-leak.ts';
+import { refused, type Run } from '../run.ts';
 
 /**
  * Checks that an old machine serves. If none does, it asks the operator to start one, or to restore a backup to one. A new

@@ -1,17 +1,17 @@
 // An application's leak record blocks the versions that the saved logs showed when the record was made. The logs may
 // show more versions by now, so `dstack fleet status` gathers them again.
-import { byApp, servedBeforeMark } from '../../../kms/audit/log-history.js';
-import { NO_LEAK } from '../../../kms/epochs/app-leak.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { pastOfApp, type PolicyPast, readPast } from '../../policy/past.js';
-import { knownAppEpochs } from '../state/app-epochs.js';
-import { appStateOn } from '../rotation/app-state.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import type { AwaitingLogs, LeakedApp, LeakRecord, Picture } from '../state/picture.js';
-import { answersOnAdminPort, type Replica } from '../state/replicas.js';
-import type { Run } from '../run.js';
-import { retiredWithPartialCopy, savedFacts } from '../logs/saved-logs.js';
-import { unsavedBefore } from '../logs/unsaved-logs.js';
+import { byApp, servedBeforeMark } from '../../../kms/audit/log-history.ts';
+import { NO_LEAK } from '../../../kms/epochs/app-leak.ts';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { pastOfApp, type PolicyPast, readPast } from '../../policy/past.ts';
+import { knownAppEpochs } from '../state/app-epochs.ts';
+import { appStateOn } from '../rotation/app-state.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import type { AwaitingLogs, LeakedApp, LeakRecord, Picture } from '../state/picture.ts';
+import { answersOnAdminPort, type Replica } from '../state/replicas.ts';
+import type { Run } from '../run.ts';
+import { retiredWithPartialCopy, savedFacts } from '../logs/saved-logs.ts';
+import { unsavedBefore } from '../logs/unsaved-logs.ts';
 
 /** Adds to a picture what the saved logs and the history of a database show about earlier leaks. */
 export async function withPastLeaks(run: Run, picture: Picture): Promise<Picture> {

@@ -1,9 +1,9 @@
 // Restricts the other commands while the steps after a leak are unfinished.
-import { stoppedAt } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { HERE, logFolder } from '../../shared/fleet-folder/paths.js';
-import { type Leak, recordsOf, saveUncheckedLeak } from '../../shared/fleet-folder/records.js';
-import { refused, type Run } from '../run.js';
+import { stoppedAt } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { HERE, logFolder } from '../../shared/fleet-folder/paths.ts';
+import { type Leak, recordsOf, saveUncheckedLeak } from '../../shared/fleet-folder/records.ts';
+import { refused, type Run } from '../run.ts';
 
 export const AFTER_LEAK = 'dstack fleet rotate --leaked';
 

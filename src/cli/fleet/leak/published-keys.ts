@@ -1,10 +1,10 @@
 // The thief of a root can sign tokens for as long as an issuer's address publishes that root's token key.
 import { z } from 'zod';
-import { JWKS_PATH } from '../../../kms/identity/openid-documents.js';
-import { callUrl } from '../../call-url.js';
-import { type Finding, finding } from '../finding.js';
-import type { Picture } from '../state/picture.js';
-import { serves } from '../state/replicas.js';
+import { JWKS_PATH } from '../../../kms/identity/openid-documents.ts';
+import { callUrl } from '../../call-url.ts';
+import { type Finding, finding } from '../finding.ts';
+import type { Picture } from '../state/picture.ts';
+import { serves } from '../state/replicas.ts';
 
 const keySet = z.object({ keys: z.array(z.object({ kid: z.string() })) });
 

@@ -1,12 +1,12 @@
 // The steps after the leak of one application's keys. They block every version so far, and move the application to an
 // app epoch whose keys nobody has got. The operator names that epoch with --to, so an interrupted run can be repeated.
 import { isDeepStrictEqual } from 'node:util';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
-import { markLeaked } from '../../policy/changes.js';
-import { loadPolicy } from '../../policy/edit.js';
-import { hasAllowedUnder, type PastApp, pastOfApp, readPast, versionsEverOf } from '../../policy/past.js';
-import { knownAppEpochs, noteLogsAfterLeak } from '../state/app-epochs.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { LOSE_MUTUAL_TLS } from '../../delayed-effects.ts';
+import { markLeaked } from '../../policy/changes.ts';
+import { loadPolicy } from '../../policy/edit.ts';
+import { hasAllowedUnder, type PastApp, pastOfApp, readPast, versionsEverOf } from '../../policy/past.ts';
+import { knownAppEpochs, noteLogsAfterLeak } from '../state/app-epochs.ts';
 import {
   type App,
   appStatesOf,
@@ -15,21 +15,21 @@ import {
   isPossibleAppEpoch,
   lookAtApp,
   refusalWithNextCommand,
-} from '../rotation/app-state.js';
-import { ensureBackup } from '../backup/backup.js';
-import { everyReplica, whatWasNotChecked } from '../state/demand.js';
-import { BACKUP, finding } from '../finding.js';
-import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { readMachines } from '../folder/machines.js';
-import { logFolder } from '../../shared/fleet-folder/paths.js';
-import { recordsOf, saveAppLeak, saveUncheckedLeak } from '../../shared/fleet-folder/records.js';
-import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
-import { noteIncompleteLogs } from './open-leak.js';
-import { isOnChain } from '../policy/by-hand.js';
-import { changePolicy } from '../policy/change-policy.js';
-import { policyOf } from '../policy/store-contents.js';
-import { refused, type Run, warn } from '../run.js';
-import { saveAllLogs, savedVersions, warnOfMissingRecords } from '../logs/saved-logs.js';
+} from '../rotation/app-state.ts';
+import { ensureBackup } from '../backup/backup.ts';
+import { everyReplica, whatWasNotChecked } from '../state/demand.ts';
+import { BACKUP, finding } from '../finding.ts';
+import { hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { readMachines } from '../folder/machines.ts';
+import { logFolder } from '../../shared/fleet-folder/paths.ts';
+import { recordsOf, saveAppLeak, saveUncheckedLeak } from '../../shared/fleet-folder/records.ts';
+import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.ts';
+import { noteIncompleteLogs } from './open-leak.ts';
+import { isOnChain } from '../policy/by-hand.ts';
+import { changePolicy } from '../policy/change-policy.ts';
+import { policyOf } from '../policy/store-contents.ts';
+import { refused, type Run, warn } from '../run.ts';
+import { saveAllLogs, savedVersions, warnOfMissingRecords } from '../logs/saved-logs.ts';
 
 const FINISH =
   'If you only meant to finish an interrupted run, `dstack fleet backup` does that. Then run `dstack fleet status`.';

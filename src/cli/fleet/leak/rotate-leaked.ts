@@ -1,11 +1,11 @@
 // The steps after the leak of a root. The thief can pose as every KMS under the leaked root, so new machines replace
 // all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
 // these steps.
-import { readPast } from '../../policy/past.js';
-import { ensureBackup } from '../backup/backup.js';
-import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.js';
-import { about, finding, PersonMustAct, POLICY, stoppedAt } from '../finding.js';
-import { readMachines } from '../folder/machines.js';
+import { readPast } from '../../policy/past.ts';
+import { ensureBackup } from '../backup/backup.ts';
+import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.ts';
+import { about, finding, PersonMustAct, POLICY, stoppedAt } from '../finding.ts';
+import { readMachines } from '../folder/machines.ts';
 import {
   closeLeak,
   discardTokenKeys,
@@ -13,12 +13,12 @@ import {
   recordsOf,
   saveLeak,
   saveLeakReport,
-} from '../../shared/fleet-folder/records.js';
-import { distrustPendingRoot, newestServed } from '../../shared/fleet-folder/roots.js';
-import { deploymentsUnder } from '../apps/allow.js';
-import { removalsBeforeRoot } from '../apps/requests.js';
-import { type ChangeRecord, readChanges } from '../folder/changes.js';
-import { judge } from '../judge/judge.js';
+} from '../../shared/fleet-folder/records.ts';
+import { distrustPendingRoot, newestServed } from '../../shared/fleet-folder/roots.ts';
+import { deploymentsUnder } from '../apps/allow.ts';
+import { removalsBeforeRoot } from '../apps/requests.ts';
+import { type ChangeRecord, readChanges } from '../folder/changes.ts';
+import { judge } from '../judge/judge.ts';
 import {
   askForNewestFolder,
   askForNewMachines,
@@ -29,28 +29,28 @@ import {
   SEAL_NOTHING,
   MOVE_APPLICATIONS,
   UNREAD_POLICY,
-} from './leak-advice.js';
-import { demandStandInPossible } from './leak-source.js';
-import { lookAt } from '../state/look.js';
-import { converge } from '../planner/converge.js';
-import { ROOT_RULES } from '../planner/root-rules.js';
-import { RULES } from '../planner/rules.js';
-import { AFTER_LEAK, openLeak } from './open-leak.js';
-import { withDetails } from '../state/picture.js';
-import { kmsCommand } from '../policy/by-hand.js';
-import { changePolicy, readPolicy } from '../policy/change-policy.js';
-import { measurementsIn } from '../policy/policy.js';
+} from './leak-advice.ts';
+import { demandStandInPossible } from './leak-source.ts';
+import { lookAt } from '../state/look.ts';
+import { converge } from '../planner/converge.ts';
+import { ROOT_RULES } from '../planner/root-rules.ts';
+import { RULES } from '../planner/rules.ts';
+import { AFTER_LEAK, openLeak } from './open-leak.ts';
+import { withDetails } from '../state/picture.ts';
+import { kmsCommand } from '../policy/by-hand.ts';
+import { changePolicy, readPolicy } from '../policy/change-policy.ts';
+import { measurementsIn } from '../policy/policy.ts';
 import {
   allowedComposeHashes,
   allowedVersions,
   demandReadablePart,
   unbarredVersions,
-} from '../policy/store-contents.js';
-import { isInFleetFile, listedNamesByMeasurement, type Replica, serves, type Serving } from '../state/replicas.js';
-import { refused, type Run } from '../run.js';
-import { writeTokenKeys } from '../rotation/token-keys.js';
-import { discardTokens } from '../machines/admin-tokens.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+} from '../policy/store-contents.ts';
+import { isInFleetFile, listedNamesByMeasurement, type Replica, serves, type Serving } from '../state/replicas.ts';
+import { refused, type Run } from '../run.ts';
+import { writeTokenKeys } from '../rotation/token-keys.ts';
+import { discardTokens } from '../machines/admin-tokens.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
 
 /**
  * Runs `dstack fleet rotate --leaked`. The operator repeats that command, and each call takes the steps that are

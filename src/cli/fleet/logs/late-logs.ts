@@ -1,19 +1,19 @@
 // Fetches the audit log of a machine that was retired without it, once that machine answers again.
-import { finding } from '../finding.js';
-import { summariesIn } from '../folder/logs.js';
-import { hasUnfetchedLog, type Machine, readMachines } from '../folder/machines.js';
-import { listedName, logFolder } from '../../shared/fleet-folder/paths.js';
+import { finding } from '../finding.ts';
+import { summariesIn } from '../folder/logs.ts';
+import { hasUnfetchedLog, type Machine, readMachines } from '../folder/machines.ts';
+import { listedName, logFolder } from '../../shared/fleet-folder/paths.ts';
 import {
   addLeakedVersions,
   addVersionsToLeak,
   clearUncheckedRootLeak,
   recordsOf,
-} from '../../shared/fleet-folder/records.js';
-import { look } from '../state/look.js';
-import { AFTER_LEAK } from '../leak/open-leak.js';
-import { answersOnAdminPort } from '../state/replicas.js';
-import { type Run, warn } from '../run.js';
-import { noteSavedLog, trySaveLogOf } from './saved-logs.js';
+} from '../../shared/fleet-folder/records.ts';
+import { look } from '../state/look.ts';
+import { AFTER_LEAK } from '../leak/open-leak.ts';
+import { answersOnAdminPort } from '../state/replicas.ts';
+import { type Run, warn } from '../run.ts';
+import { noteSavedLog, trySaveLogOf } from './saved-logs.ts';
 
 /** Asks each such machine, and saves its log if it answers. One that does not answer is no fault. */
 export async function fetchLateLogs(run: Run): Promise<void> {

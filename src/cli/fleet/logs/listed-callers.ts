@@ -1,10 +1,10 @@
 // If the saved copy of an audit log has a gap, callers.json beside it keeps the callers that the replica itself lists.
 // The replica does not sign that list. The list can therefore block a version, but it never fills the gap.
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { factSchema, LogFacts } from '../../../kms/audit/log-facts.js';
-import type { AdminCall } from '../../shared/admin/admin-client.js';
-import { listedCallers, saveListedCallers } from '../folder/logs.js';
-import { SLOW_CALL_MS } from '../state/main-port.js';
+import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { factSchema, LogFacts } from '../../../kms/audit/log-facts.ts';
+import type { AdminCall } from '../../shared/admin/admin-client.ts';
+import { listedCallers, saveListedCallers } from '../folder/logs.ts';
+import { SLOW_CALL_MS } from '../state/main-port.ts';
 
 /**
  * Asks a replica for its callers, and adds them to callers.json. The earlier entries stay, since the replica may have

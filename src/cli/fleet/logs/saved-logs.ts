@@ -1,16 +1,16 @@
 // Keeps copies of the replicas' audit logs in the fleet's folder, and says what they show and what they lack.
-import { logDirectory } from '../../../kms/audit/epoch-logs.js';
-import type { Fact, LogFacts } from '../../../kms/audit/log-facts.js';
-import { type StoredLog, storedLogs } from '../../../kms/audit/log-pages.js';
-import { readLogFile } from '../../../kms/audit/read-log.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { type SavedLog, saveLogs } from '../../audit/fetch-logs.js';
-import { fetchPage } from '../../audit/remote-logs.js';
-import { verifiedPart } from '../../audit/verified-part.js';
-import { terminalIo } from '../../terminal-io.js';
-import { BACKUP, type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { hasLogFolder, listedCallers, logCopies, logFolders, mergeReturnedFiles, summariesIn } from '../folder/logs.js';
+import { logDirectory } from '../../../kms/audit/epoch-logs.ts';
+import type { Fact, LogFacts } from '../../../kms/audit/log-facts.ts';
+import { type StoredLog, storedLogs } from '../../../kms/audit/log-pages.ts';
+import { readLogFile } from '../../../kms/audit/read-log.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { type SavedLog, saveLogs } from '../../audit/fetch-logs.ts';
+import { fetchPage } from '../../audit/remote-logs.ts';
+import { verifiedPart } from '../../audit/verified-part.ts';
+import { terminalIo } from '../../terminal-io.ts';
+import { BACKUP, type Finding, finding } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { hasLogFolder, listedCallers, logCopies, logFolders, mergeReturnedFiles, summariesIn } from '../folder/logs.ts';
 import {
   forgetUnfetchedLog,
   hasMark,
@@ -19,14 +19,14 @@ import {
   readMachines,
   saveLogEnds,
   setMark,
-} from '../folder/machines.js';
-import { listedName, logFolder, returnedLogsFolder } from '../../shared/fleet-folder/paths.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { keepListedCallers } from './listed-callers.js';
-import { commandDuring, partialCopyText } from '../leak/open-leak.js';
-import type { Administered } from '../state/replicas.js';
-import { refused, type Run, warn } from '../run.js';
+} from '../folder/machines.ts';
+import { listedName, logFolder, returnedLogsFolder } from '../../shared/fleet-folder/paths.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { keepListedCallers } from './listed-callers.ts';
+import { commandDuring, partialCopyText } from '../leak/open-leak.ts';
+import type { Administered } from '../state/replicas.ts';
+import { refused, type Run, warn } from '../run.ts';
 
 /**
  * Fetches and verifies the new records of a replica's audit log. Returns null if the replica keeps no log on a disk.

@@ -1,12 +1,12 @@
 // Finds out whether the fleet's folder has all that the replicas had recorded by some moment.
-import { logDirectory } from '../../../kms/audit/epoch-logs.js';
-import { type StoredLog, storedLogs } from '../../../kms/audit/log-pages.js';
-import { readLogFile } from '../../../kms/audit/read-log.js';
-import { fetchPage } from '../../audit/remote-logs.js';
-import { logFolder } from '../../shared/fleet-folder/paths.js';
-import { type Administered, answersOnAdminPort, type Replica } from '../state/replicas.js';
-import type { Run } from '../run.js';
-import { withLostLogEnd } from './saved-logs.js';
+import { logDirectory } from '../../../kms/audit/epoch-logs.ts';
+import { type StoredLog, storedLogs } from '../../../kms/audit/log-pages.ts';
+import { readLogFile } from '../../../kms/audit/read-log.ts';
+import { fetchPage } from '../../audit/remote-logs.ts';
+import { logFolder } from '../../shared/fleet-folder/paths.ts';
+import { type Administered, answersOnAdminPort, type Replica } from '../state/replicas.ts';
+import type { Run } from '../run.ts';
+import { withLostLogEnd } from './saved-logs.ts';
 
 const TIME = /"time":"([^"]+)"/;
 

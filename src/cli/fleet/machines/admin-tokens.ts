@@ -1,18 +1,18 @@
 // Chooses the admin token of a machine. A new token is always safe. An existing one is reused only if it is known to be
 // safe. After the leak of a root, the thief may have every earlier token.
 import { randomBytes } from 'node:crypto';
-import { adminTokenIn } from '../../../kms/config/admin-config.js';
-import type { PolicyDocument } from '../../policy/document.js';
-import { loadPolicy } from '../../policy/edit.js';
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { hasBackupsFolder } from '../folder/backups.js';
-import { hasMark, type Machine, readMachines } from '../folder/machines.js';
-import { secretsFolder } from '../../shared/fleet-folder/paths.js';
-import { discardToken, recordsOf, saveToken, type TokenFile, tokenHashOf } from '../../shared/fleet-folder/records.js';
-import { machinesInLastBackup } from '../backup/last-backup.js';
-import { measurementsOf, tokenGenerationOf } from './machines.js';
-import { askMainPort } from '../state/main-port.js';
-import { refused, type Run } from '../run.js';
+import { adminTokenIn } from '../../../kms/config/admin-config.ts';
+import type { PolicyDocument } from '../../policy/document.ts';
+import { loadPolicy } from '../../policy/edit.ts';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { hasBackupsFolder } from '../folder/backups.ts';
+import { hasMark, type Machine, readMachines } from '../folder/machines.ts';
+import { secretsFolder } from '../../shared/fleet-folder/paths.ts';
+import { discardToken, recordsOf, saveToken, type TokenFile, tokenHashOf } from '../../shared/fleet-folder/records.ts';
+import { machinesInLastBackup } from '../backup/last-backup.ts';
+import { measurementsOf, tokenGenerationOf } from './machines.ts';
+import { askMainPort } from '../state/main-port.ts';
+import { refused, type Run } from '../run.ts';
 
 export interface AdminToken {
   readonly text: string;

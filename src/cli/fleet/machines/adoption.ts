@@ -1,11 +1,11 @@
 // Takes over the machines that were made without these commands.
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { stoppedAt } from '../finding.js';
-import { type Machine, noteAdminAddress, readMachines } from '../folder/machines.js';
-import type { Run } from '../run.js';
-import { look, shownMeasurement } from '../state/look.js';
-import { serves } from '../state/replicas.js';
-import { adoptedMachine, recordAdopted } from './machines.js';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { stoppedAt } from '../finding.ts';
+import { type Machine, noteAdminAddress, readMachines } from '../folder/machines.ts';
+import type { Run } from '../run.ts';
+import { look, shownMeasurement } from '../state/look.ts';
+import { serves } from '../state/replicas.ts';
+import { adoptedMachine, recordAdopted } from './machines.ts';
 
 /** Writes the record of an entry with `adopted = true`. */
 export async function adopt({ fleet, say }: Run, entry: ReplicaEntry): Promise<void> {

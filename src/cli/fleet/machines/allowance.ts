@@ -1,12 +1,12 @@
 // The edits that add machines and the first root to the policy.
-import type { CommandError } from '../../../lib/errors/command-error.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import type { Machine } from '../folder/machines.js';
-import { isOnChain, kmsCommand } from '../policy/by-hand.js';
-import type { Change, Edit } from '../policy/change.js';
-import { refused } from '../run.js';
-import { deviceOf, measurementsOf } from './machines.js';
-import { platformOfEntry } from './platforms.js';
+import type { CommandError } from '../../../lib/errors/command-error.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import type { Machine } from '../folder/machines.ts';
+import { isOnChain, kmsCommand } from '../policy/by-hand.ts';
+import type { Change, Edit } from '../policy/change.ts';
+import { refused } from '../run.ts';
+import { deviceOf, measurementsOf } from './machines.ts';
+import { platformOfEntry } from './platforms.ts';
 
 /** The change that allows these machines. */
 export function allowance(fleet: FleetFile, machines: readonly Machine[]): Change {

@@ -1,10 +1,10 @@
 // The machines of a fleet, wherever each runs. Only a machine on Google Cloud has a zone.
-import { CommandError } from '../../../lib/errors/command-error.js';
-import type { Machine } from '../folder/machines.js';
-import type { Run } from '../run.js';
-import { googleCloud } from './gcp/machines.js';
-import { ownHosts } from './host.js';
-import type { Machines } from './platform.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import type { Machine } from '../folder/machines.ts';
+import type { Run } from '../run.ts';
+import { googleCloud } from './gcp/machines.ts';
+import { ownHosts } from './host.ts';
+import type { Machines } from './platform.ts';
 
 export function machinesOf(run: Run): Machines {
   const { gcp, path } = run.fleet;

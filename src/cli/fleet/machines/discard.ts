@@ -1,13 +1,13 @@
 // A machine that has never had keys is described again when fleet.toml changes. Nothing of it needs to be kept.
-import { deleteMachineFolder, hasMark, type Machine } from '../folder/machines.js';
-import { instructions } from '../policy/by-hand.js';
-import { proposeChange, readPolicy } from '../policy/change-policy.js';
-import type { Change } from '../policy/change.js';
-import { measurementsIn, type Wait } from '../policy/policy.js';
-import type { Run } from '../run.js';
-import { lacksKeys, type Replica } from '../state/replicas.js';
-import { measurementsOf } from './machines.js';
-import type { Machines, Presence } from './platform.js';
+import { deleteMachineFolder, hasMark, type Machine } from '../folder/machines.ts';
+import { instructions } from '../policy/by-hand.ts';
+import { proposeChange, readPolicy } from '../policy/change-policy.ts';
+import type { Change } from '../policy/change.ts';
+import { measurementsIn, type Wait } from '../policy/policy.ts';
+import type { Run } from '../run.ts';
+import { lacksKeys, type Replica } from '../state/replicas.ts';
+import { measurementsOf } from './machines.ts';
+import type { Machines, Presence } from './platform.ts';
 
 /** Only a folder that has set a machine up has its mark, so a machine that is merely down may serve for a colleague. */
 export function hasNeverServed(replica: Replica, presence: Presence | 'unknown', fleetHasRoot: boolean): boolean {

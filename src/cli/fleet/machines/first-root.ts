@@ -1,10 +1,10 @@
 // The first machine makes the first root. The other machines pin that root, so they can only be described afterwards.
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import { refused, type Run } from '../run.js';
-import { metaOf } from '../state/main-port.js';
-import { lacksKeys, type Replica } from '../state/replicas.js';
-import { rootOf, trustRootInSetup } from '../state/trusted-roots.js';
-import { finishSetup, provision, rootInSetupOf } from './handover.js';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import { refused, type Run } from '../run.ts';
+import { metaOf } from '../state/main-port.ts';
+import { lacksKeys, type Replica } from '../state/replicas.ts';
+import { rootOf, trustRootInSetup } from '../state/trusted-roots.ts';
+import { finishSetup, provision, rootInSetupOf } from './handover.ts';
 
 export const ADOPT =
   'To adopt that fleet, name its verified CA certificate in root_ca of the fleet file, as "Adopt a fleet" in docs/guides/run-a-kms.md shows. If you have lost the folder of that fleet, see `dstack fleet recover --help` instead';

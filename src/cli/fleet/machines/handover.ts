@@ -1,22 +1,22 @@
 // Brings the root keys to the replicas that lack them. A replica may hand its keys over only in a handover window,
 // which the commands open through its admin port.
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { saysDeviceNotListed } from '../../../client/upstream-sentences.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { finishKms } from '../../kms/finish.js';
-import { callOnboard } from '../../kms/onboard-client.js';
-import { RECOVER } from './admin-tokens.js';
-import { WORKING_FLEET_FACTS } from '../state/demand.js';
-import { about, Stopped, stoppedAt } from '../finding.js';
-import { hostOf } from '../../shared/fleet-file/fleet-schema.js';
-import type { Machine } from '../folder/machines.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import { judge } from '../judge/judge.js';
-import { replicasShowingPolicy } from '../judge/policy.js';
-import { SLOW_CALL_MS } from '../state/main-port.js';
-import { observe, type Picture } from '../state/picture.js';
-import { askForPolicyChange } from '../policy/change-policy.js';
+import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { saysDeviceNotListed } from '../../../client/upstream-sentences.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { finishKms } from '../../kms/finish.ts';
+import { callOnboard } from '../../kms/onboard-client.ts';
+import { RECOVER } from './admin-tokens.ts';
+import { WORKING_FLEET_FACTS } from '../state/demand.ts';
+import { about, Stopped, stoppedAt } from '../finding.ts';
+import { hostOf } from '../../shared/fleet-file/fleet-schema.ts';
+import type { Machine } from '../folder/machines.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import { judge } from '../judge/judge.ts';
+import { replicasShowingPolicy } from '../judge/policy.ts';
+import { SLOW_CALL_MS } from '../state/main-port.ts';
+import { observe, type Picture } from '../state/picture.ts';
+import { askForPolicyChange } from '../policy/change-policy.ts';
 import {
   type Administered,
   answersOnAdminPort,
@@ -26,11 +26,11 @@ import {
   type Replica,
   serves,
   type Serving,
-} from '../state/replicas.js';
-import { allowance } from './allowance.js';
-import type { Run } from '../run.js';
-import { noteSetup } from '../logs/saved-logs.js';
-import { rootOf } from '../state/trusted-roots.js';
+} from '../state/replicas.ts';
+import { allowance } from './allowance.ts';
+import type { Run } from '../run.ts';
+import { noteSetup } from '../logs/saved-logs.ts';
+import { rootOf } from '../state/trusted-roots.ts';
 
 /** A window that a killed command leaves open ends after this. */
 const WINDOW_SECONDS = 120;

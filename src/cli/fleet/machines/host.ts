@@ -1,15 +1,15 @@
 // A machine on a host of the operator's. Its measurement is computed before it boots, and a person deploys it.
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { VMM_CPU_TYPE } from '../../shared/fleet-file/fleet-schema.js';
-import { type Finding, finding } from '../finding.js';
-import { type Machine, readMachines, readVm, saveVm, vmFile } from '../folder/machines.js';
-import { instructions, isOnChain } from '../policy/by-hand.js';
-import type { Run } from '../run.js';
-import { isDown, type NotServing } from '../state/replicas.js';
-import { allowance } from './allowance.js';
-import { diskSize } from './machine-files.js';
-import { describeMachine, deviceOf, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.js';
-import type { Machines } from './platform.js';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { VMM_CPU_TYPE } from '../../shared/fleet-file/fleet-schema.ts';
+import { type Finding, finding } from '../finding.ts';
+import { type Machine, readMachines, readVm, saveVm, vmFile } from '../folder/machines.ts';
+import { instructions, isOnChain } from '../policy/by-hand.ts';
+import type { Run } from '../run.ts';
+import { isDown, type NotServing } from '../state/replicas.ts';
+import { allowance } from './allowance.ts';
+import { diskSize } from './machine-files.ts';
+import { describeMachine, deviceOf, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.ts';
+import type { Machines } from './platform.ts';
 
 export function ownHosts(run: Run): Machines {
   const { fleet, say } = run;

@@ -1,15 +1,15 @@
 // Generates the files from which a host starts a replica. The host can read all of them.
 import { stringify as toToml } from 'smol-toml';
 import { stringify as toYaml } from 'yaml';
-import { readConfiguredText } from '../../../lib/config/load-file.js';
-import { parseKmsConfig } from '../../../kms/config/kms-config.js';
-import { isProcessorProvider } from '../../shared/fleet-file/fleet-schema.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { readDockerCompose } from '../../shared/compose/docker-compose.js';
-import { makeManifest } from '../../shared/project/manifest.js';
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { portOf } from '../../shared/fleet-file/fleet-schema.js';
-import { imageName, namedPath } from '../../shared/fleet-folder/named-files.js';
+import { readConfiguredText } from '../../../lib/config/load-file.ts';
+import { parseKmsConfig } from '../../../kms/config/kms-config.ts';
+import { isProcessorProvider } from '../../shared/fleet-file/fleet-schema.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import { readDockerCompose } from '../../shared/compose/docker-compose.ts';
+import { makeManifest } from '../../shared/project/manifest.ts';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { portOf } from '../../shared/fleet-file/fleet-schema.ts';
+import { imageName, namedPath } from '../../shared/fleet-folder/named-files.ts';
 import {
   COPIED_FILES,
   DISK,
@@ -17,7 +17,7 @@ import {
   machineSettings,
   PORTS,
   withPaths,
-} from '../../shared/fleet-file/machine-settings.js';
+} from '../../shared/fleet-file/machine-settings.ts';
 
 export const CONFIG_FOLDER = '/etc/kms';
 const EXTRA_CA = 'extra-ca.pem';

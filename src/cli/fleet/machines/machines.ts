@@ -1,13 +1,13 @@
 // To describe a machine is to write its files and compute its measurement. An adopted machine was made by hand, and has
 // only a record. No command rewrites a machine's measured files, because its disk key depends on them.
-import { isTable } from '../../../lib/config/merge.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readCompose } from '../../image/compose-file.js';
-import { APP_COMPOSE, EXPECT, firstAppId } from '../../shared/project/project.js';
-import { type FleetFile, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { platformOfShape } from '../../shared/fleet-file/fleet-schema.js';
+import { isTable } from '../../../lib/config/merge.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readCompose } from '../../image/compose-file.ts';
+import { APP_COMPOSE, EXPECT, firstAppId } from '../../shared/project/project.ts';
+import { type FleetFile, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { platformOfShape } from '../../shared/fleet-file/fleet-schema.ts';
 import {
   createMachineFolder,
   type Description,
@@ -16,13 +16,13 @@ import {
   type Machine,
   readAppComposeOf,
   readMachines,
-} from '../folder/machines.js';
-import { imageName, namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.js';
-import { machineFolder } from '../../shared/fleet-folder/paths.js';
-import { machineFiles, readCopied } from './machine-files.js';
-import { COPIED_FILES, leavesOf, type MachineFacts, withPaths } from '../../shared/fleet-file/machine-settings.js';
-import { migratedInputs } from '../../shared/fleet-file/migration.js';
-import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.js';
+} from '../folder/machines.ts';
+import { imageName, namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.ts';
+import { machineFolder } from '../../shared/fleet-folder/paths.ts';
+import { machineFiles, readCopied } from './machine-files.ts';
+import { COPIED_FILES, leavesOf, type MachineFacts, withPaths } from '../../shared/fleet-file/machine-settings.ts';
+import { migratedInputs } from '../../shared/fleet-file/migration.ts';
+import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.ts';
 
 /**
  * The measurements of a machine. One on TDX may have two, and its host's VMM decides which one it

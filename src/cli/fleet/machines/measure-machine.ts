@@ -1,13 +1,13 @@
 // Computes the measurement that a machine will have, from its files and its entry in fleet.toml. MRCONFIGID is a field
 // of TDX evidence that the host's VMM fills, in one of several versions of its format.
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { ImageFolder } from '../../../verifier/images/image-folder.js';
-import type { KmsMeasurement } from './simulated-measurement.js';
-import { measureImage } from '../../image/measure.js';
-import { releaseOf, untestedText } from '../../image/release.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { isProcessorProvider, type Shape } from '../../shared/fleet-file/fleet-schema.js';
-import { namedPath } from '../../shared/fleet-folder/named-files.js';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import { ImageFolder } from '../../../verifier/images/image-folder.ts';
+import type { KmsMeasurement } from './simulated-measurement.ts';
+import { measureImage } from '../../image/measure.ts';
+import { releaseOf, untestedText } from '../../image/release.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { isProcessorProvider, type Shape } from '../../shared/fleet-file/fleet-schema.ts';
+import { namedPath } from '../../shared/fleet-folder/named-files.ts';
 
 export interface Measured {
   readonly composeHash: string;
@@ -34,7 +34,7 @@ export async function canPinProvider({ directory, isSimulated }: FleetFile, shap
 }
 
 export async function measureSimulated(fleet: FleetFile, appId: string): Promise<Measured> {
-  const { computeKmsMeasurement } = await import('./simulated-measurement.js');
+  const { computeKmsMeasurement } = await import('./simulated-measurement.ts');
   const { composeHash, mrAggregated, osImageHash } = await computeKmsMeasurement(fleet, appId);
   return { composeHash, measurement: mrAggregated, osImage: osImageHash };
 }

@@ -1,14 +1,14 @@
 // Describes new machines: it chooses the root that each pins, its peers and its admin token.
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { discardToken } from '../../shared/fleet-folder/records.js';
-import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { readMachines } from '../folder/machines.js';
-import { demandEveryProvider } from '../policy/providers.js';
-import { refused, type Run } from '../run.js';
-import { tokenForMachine } from './admin-tokens.js';
-import { outdatedMachines } from './machines.js';
-import type { Machines } from './platform.js';
-import { demandNewImage } from './replacement.js';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { discardToken } from '../../shared/fleet-folder/records.ts';
+import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { readMachines } from '../folder/machines.ts';
+import { demandEveryProvider } from '../policy/providers.ts';
+import { refused, type Run } from '../run.ts';
+import { tokenForMachine } from './admin-tokens.ts';
+import { outdatedMachines } from './machines.ts';
+import type { Machines } from './platform.ts';
+import { demandNewImage } from './replacement.ts';
 
 /** @param epochAfterLeak the root epoch that the steps after a leak are making; otherwise 0 */
 export async function describeAll(

@@ -1,9 +1,9 @@
 // The interface of the fleet commands to the place where a machine runs: a host of the operator's, or Google Cloud.
-import type { ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import type { MachineFacts } from '../../shared/fleet-file/machine-settings.js';
-import type { Machine } from '../folder/machines.js';
-import type { Wait } from '../policy/policy.js';
-import type { Replica } from '../state/replicas.js';
+import type { ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import type { MachineFacts } from '../../shared/fleet-file/machine-settings.ts';
+import type { Machine } from '../folder/machines.ts';
+import type { Wait } from '../policy/policy.ts';
+import type { Replica } from '../state/replicas.ts';
 
 /** A `closed` machine exists, and only the operator reaches it. */
 export type Presence = 'absent' | 'closed' | 'open';

@@ -1,12 +1,12 @@
 // The platforms that a fleet's own machines run on.
-import { allowedPlatforms } from '../../../attestation/platform-rules.js';
-import type { Platform } from '../../../attestation/tee-variant.js';
-import { loadPolicy } from '../../policy/edit.js';
-import { shellWord } from '../../shell-word.js';
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { platformOfShape } from '../../shared/fleet-file/fleet-schema.js';
-import type { EditOf } from '../policy/change.js';
-import { refused } from '../run.js';
+import { allowedPlatforms } from '../../../attestation/platform-rules.ts';
+import type { Platform } from '../../../attestation/tee-variant.ts';
+import { loadPolicy } from '../../policy/edit.ts';
+import { shellWord } from '../../shell-word.ts';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { platformOfShape } from '../../shared/fleet-file/fleet-schema.ts';
+import type { EditOf } from '../policy/change.ts';
+import { refused } from '../run.ts';
 
 export const platformOfEntry = ({ isSimulated }: FleetFile, { zone, shape }: ReplicaEntry): Platform =>
   zone === undefined ? platformOfShape(shape, isSimulated) : 'gcp-tdx';

@@ -6,19 +6,19 @@ import {
   proofNotices,
   standingIn,
   UNKNOWN_POLICY,
-} from '../../kms/check/lockouts.js';
-import { servedApps } from '../../kms/check/past-releases.js';
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { finding, Stopped } from '../finding.js';
-import { logFolders } from '../folder/logs.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { trySaveLogOf } from '../logs/saved-logs.js';
-import { policyOf } from '../policy/store-contents.js';
-import { refused, type Run, warn } from '../run.js';
-import { observe } from '../state/picture.js';
-import { answersOnAdminPort, isInFleetFile } from '../state/replicas.js';
-import { hasOtherSettings, isOfEarlierRelease } from './machines.js';
+} from '../../kms/check/lockouts.ts';
+import { servedApps } from '../../kms/check/past-releases.ts';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { finding, Stopped } from '../finding.ts';
+import { logFolders } from '../folder/logs.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { trySaveLogOf } from '../logs/saved-logs.ts';
+import { policyOf } from '../policy/store-contents.ts';
+import { refused, type Run, warn } from '../run.ts';
+import { observe } from '../state/picture.ts';
+import { answersOnAdminPort, isInFleetFile } from '../state/replicas.ts';
+import { hasOtherSettings, isOfEarlierRelease } from './machines.ts';
 
 /**
  * Reads the audit logs before a machine is described beside one with other settings, and again before that one is retired.

@@ -1,17 +1,17 @@
 // Retires the machines that fleet.toml no longer lists.
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { finding } from '../finding.js';
-import { type Machine, noteUnfetchedLog, readMachines, retireMachine } from '../folder/machines.js';
-import { noteSavedLog, noteUnsavedLog, saveLogOf } from '../logs/saved-logs.js';
-import { instructions } from '../policy/by-hand.js';
-import { changePolicy, readPolicy } from '../policy/change-policy.js';
-import type { Change, Edit } from '../policy/change.js';
-import type { Wait } from '../policy/policy.js';
-import type { Run } from '../run.js';
-import { look } from '../state/look.js';
-import type { Picture } from '../state/picture.js';
-import { answersOnAdminPort, lacksKeys, type Replica, serves } from '../state/replicas.js';
-import { comparableInputs, measurementsOf } from './machines.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { finding } from '../finding.ts';
+import { type Machine, noteUnfetchedLog, readMachines, retireMachine } from '../folder/machines.ts';
+import { noteSavedLog, noteUnsavedLog, saveLogOf } from '../logs/saved-logs.ts';
+import { instructions } from '../policy/by-hand.ts';
+import { changePolicy, readPolicy } from '../policy/change-policy.ts';
+import type { Change, Edit } from '../policy/change.ts';
+import type { Wait } from '../policy/policy.ts';
+import type { Run } from '../run.ts';
+import { look } from '../state/look.ts';
+import type { Picture } from '../state/picture.ts';
+import { answersOnAdminPort, lacksKeys, type Replica, serves } from '../state/replicas.ts';
+import { comparableInputs, measurementsOf } from './machines.ts';
 
 interface Leaving {
   readonly machine: Machine;

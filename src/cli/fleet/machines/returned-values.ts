@@ -1,10 +1,10 @@
 // Notices values of fleet.toml that were replaced and have come back, as with an old copy of that file. New machines
 // with those values could give the roots to an image, a policy service or a backup holder that was replaced for a reason.
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { listedName } from '../../shared/fleet-folder/paths.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { comparableInputs, inputsOf } from './machines.js';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { listedName } from '../../shared/fleet-folder/paths.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { comparableInputs, inputsOf } from './machines.ts';
 
 const HOLDERS = 'settings.core.backup.holders';
 

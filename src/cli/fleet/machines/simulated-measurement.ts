@@ -1,9 +1,9 @@
-import { unverifiedAppInfo } from '../../../attestation/evidence/measurements.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { OWN_VIEW } from '../../../kms/self/own-evidence.js';
-import { developmentEvidence } from '../../../app/kms/simulated-evidence.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { simulatorFiles } from '../../shared/fleet-folder/named-files.js';
+import { unverifiedAppInfo } from '../../../attestation/evidence/measurements.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { OWN_VIEW } from '../../../kms/self/own-evidence.ts';
+import { developmentEvidence } from '../../../app/kms/simulated-evidence.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { simulatorFiles } from '../../shared/fleet-folder/named-files.ts';
 
 /** Measurements of a KMS as a policy lists them; hex. */
 export interface KmsMeasurement {

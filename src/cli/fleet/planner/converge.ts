@@ -1,18 +1,18 @@
 // The one loop of the planner: observe, plan, take the steps. It records no progress, so a killed command loses nothing.
-import { WINDOW_MS } from '../../../kms/policy/chain/allowance.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { factOf, type Finding, PersonMustAct, REPEAT } from '../finding.js';
-import { machinesOf } from '../machines/any-platform.js';
-import { isOnChain } from '../policy/by-hand.js';
-import { readPolicy } from '../policy/change-policy.js';
-import type { PolicyView, Wait } from '../policy/policy.js';
-import { pollUntil, type Run } from '../run.js';
-import { observe, type Picture } from '../state/picture.js';
-import { situationOf } from './gather.js';
-import { errorFor } from './holds.js';
-import { keyOf, plan, type Rule } from './plan.js';
-import { isHold, isStep, isWait, type Item } from './situation.js';
-import { take } from './steps.js';
+import { WINDOW_MS } from '../../../kms/policy/chain/allowance.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { factOf, type Finding, PersonMustAct, REPEAT } from '../finding.ts';
+import { machinesOf } from '../machines/any-platform.ts';
+import { isOnChain } from '../policy/by-hand.ts';
+import { readPolicy } from '../policy/change-policy.ts';
+import type { PolicyView, Wait } from '../policy/policy.ts';
+import { pollUntil, type Run } from '../run.ts';
+import { observe, type Picture } from '../state/picture.ts';
+import { situationOf } from './gather.ts';
+import { errorFor } from './holds.ts';
+import { keyOf, plan, type Rule } from './plan.ts';
+import { isHold, isStep, isWait, type Item } from './situation.ts';
+import { take } from './steps.ts';
 
 /** The replicas, and the policy. */
 interface Sighting {

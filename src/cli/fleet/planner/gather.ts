@@ -1,26 +1,26 @@
 // Gathers the situation from which the planner decides.
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { allowancesDue, creationsDue, hasHadVersion } from '../apps/requests.js';
-import { hasHoldersOfFleetFile } from '../backup/backup.js';
-import { finding } from '../finding.js';
-import { lastBackup } from '../folder/backups.js';
-import { readChanges } from '../folder/changes.js';
-import { hasMark, listedDevice, type Machine } from '../folder/machines.js';
-import { judge } from '../judge/judge.js';
-import { fileDifferences } from '../judge/policy.js';
-import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import { allowance } from '../machines/allowance.js';
-import { hasNeverServed } from '../machines/discard.js';
-import { deviceOf, differsFromFile, measurementsOf } from '../machines/machines.js';
-import type { Machines } from '../machines/platform.js';
-import { isOpen } from '../policy/chain-fates.js';
-import type { Edit } from '../policy/change.js';
-import type { PolicyView } from '../policy/policy.js';
-import type { Run } from '../run.js';
-import type { Picture } from '../state/picture.js';
-import { answersOnAdminPort, isInFleetFile, type Replica, serves } from '../state/replicas.js';
-import type { Described, Situation } from './situation.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { allowancesDue, creationsDue, hasHadVersion } from '../apps/requests.ts';
+import { hasHoldersOfFleetFile } from '../backup/backup.ts';
+import { finding } from '../finding.ts';
+import { lastBackup } from '../folder/backups.ts';
+import { readChanges } from '../folder/changes.ts';
+import { hasMark, listedDevice, type Machine } from '../folder/machines.ts';
+import { judge } from '../judge/judge.ts';
+import { fileDifferences } from '../judge/policy.ts';
+import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import { allowance } from '../machines/allowance.ts';
+import { hasNeverServed } from '../machines/discard.ts';
+import { deviceOf, differsFromFile, measurementsOf } from '../machines/machines.ts';
+import type { Machines } from '../machines/platform.ts';
+import { isOpen } from '../policy/chain-fates.ts';
+import type { Edit } from '../policy/change.ts';
+import type { PolicyView } from '../policy/policy.ts';
+import type { Run } from '../run.ts';
+import type { Picture } from '../state/picture.ts';
+import { answersOnAdminPort, isInFleetFile, type Replica, serves } from '../state/replicas.ts';
+import type { Described, Situation } from './situation.ts';
 
 export async function situationOf(
   run: Run,

@@ -1,24 +1,24 @@
 // Words the planner's reasons for going no further.
-import { newestServed } from '../../shared/fleet-folder/roots.js';
-import { shellWord } from '../../shell-word.js';
-import { about, APPLY, type Finding, finding, linesOf, PersonMustAct, Stopped } from '../finding.js';
-import { folderOfBackup, lastBackup } from '../folder/backups.js';
-import { movedNotes } from '../judge/applications.js';
-import { judge } from '../judge/judge.js';
-import { outdatedFindings } from '../judge/machines.js';
-import { askForEmptyDisk, askForOtherMachines, askToActivateAfterLeak, reportLostRoot } from '../leak/leak-advice.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import { noLongerAllowed } from '../machines/allowance.js';
-import { ADOPT } from '../machines/first-root.js';
-import { noSourceAmong } from '../machines/handover.js';
-import { changedUrlAdvice, measurementsOf } from '../machines/machines.js';
-import { isOnChain } from '../policy/by-hand.js';
-import { askForActivation, reportStranded, risksOf } from '../rotation/rotation-advice.js';
-import { refused, type Run } from '../run.js';
-import { demand, notWhole, stopFor, WORKING_FLEET_FACTS } from '../state/demand.js';
-import type { Picture } from '../state/picture.js';
-import { lacksKeys, onboardUrl } from '../state/replicas.js';
-import type { Hold, RootHold } from './situation.js';
+import { newestServed } from '../../shared/fleet-folder/roots.ts';
+import { shellWord } from '../../shell-word.ts';
+import { about, APPLY, type Finding, finding, linesOf, PersonMustAct, Stopped } from '../finding.ts';
+import { folderOfBackup, lastBackup } from '../folder/backups.ts';
+import { movedNotes } from '../judge/applications.ts';
+import { judge } from '../judge/judge.ts';
+import { outdatedFindings } from '../judge/machines.ts';
+import { askForEmptyDisk, askForOtherMachines, askToActivateAfterLeak, reportLostRoot } from '../leak/leak-advice.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import { noLongerAllowed } from '../machines/allowance.ts';
+import { ADOPT } from '../machines/first-root.ts';
+import { noSourceAmong } from '../machines/handover.ts';
+import { changedUrlAdvice, measurementsOf } from '../machines/machines.ts';
+import { isOnChain } from '../policy/by-hand.ts';
+import { askForActivation, reportStranded, risksOf } from '../rotation/rotation-advice.ts';
+import { refused, type Run } from '../run.ts';
+import { demand, notWhole, stopFor, WORKING_FLEET_FACTS } from '../state/demand.ts';
+import type { Picture } from '../state/picture.ts';
+import { lacksKeys, onboardUrl } from '../state/replicas.ts';
+import type { Hold, RootHold } from './situation.ts';
 
 /** Returns the error with which the command ends. A PersonMustAct gets the plan's waits too. */
 export async function errorFor(run: Run, picture: Picture, reason: Hold): Promise<Error> {

@@ -1,17 +1,17 @@
 // The part of the plan that `dstack fleet status` cannot get from the judge, since only the platform shows it.
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { APPLY, type Finding, finding } from '../finding.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import { machinesOf } from '../machines/any-platform.js';
-import type { PolicyView, Wait } from '../policy/policy.js';
-import type { Run } from '../run.js';
-import type { Picture } from '../state/picture.js';
-import { serves } from '../state/replicas.js';
-import { situationOf } from './gather.js';
-import { keyOf, plan } from './plan.js';
-import { RULES } from './rules.js';
-import { isStep, isWait } from './situation.js';
-import { take } from './steps.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { APPLY, type Finding, finding } from '../finding.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import { machinesOf } from '../machines/any-platform.ts';
+import type { PolicyView, Wait } from '../policy/policy.ts';
+import type { Run } from '../run.ts';
+import type { Picture } from '../state/picture.ts';
+import { serves } from '../state/replicas.ts';
+import { situationOf } from './gather.ts';
+import { keyOf, plan } from './plan.ts';
+import { RULES } from './rules.ts';
+import { isStep, isWait } from './situation.ts';
+import { take } from './steps.ts';
 
 export async function platformFindings(run: Run, picture: Picture, allowed: PolicyView | null): Promise<Finding[]> {
   // The new machines stay closed, and the names stay with the old ones, until the command for the leak says otherwise.

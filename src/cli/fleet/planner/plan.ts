@@ -1,6 +1,6 @@
 // Decides the next steps. This is pure: docs/design/fleet.md has the table of needs that the rules follow.
-import { isHold, isStep, type Item, type Situation, type Step } from './situation.js';
-import type { Wait } from '../policy/policy.js';
+import { isHold, isStep, type Item, type Situation, type Step } from './situation.ts';
+import type { Wait } from '../policy/policy.ts';
 
 /** Gives the steps of one kind whose needs are met. @param waits those of the rules before it */
 export type Rule = (situation: Situation, waits: readonly Wait[]) => Iterable<Item>;

@@ -1,11 +1,11 @@
 // The rules for a new root: a planned rotation, and the steps after a leak.
-import { about } from '../finding.js';
-import { lackingRoots } from '../machines/handover.js';
-import { unreachable } from '../state/demand.js';
-import { answersOnAdminPort, lacksRegistration, serves } from '../state/replicas.js';
-import type { Rule } from './plan.js';
-import { closeWindows, COPIES, fetch, MACHINES, usableMachines } from './rules.js';
-import type { Item, Situation } from './situation.js';
+import { about } from '../finding.ts';
+import { lackingRoots } from '../machines/handover.ts';
+import { unreachable } from '../state/demand.ts';
+import { answersOnAdminPort, lacksRegistration, serves } from '../state/replicas.ts';
+import type { Rule } from './plan.ts';
+import { closeWindows, COPIES, fetch, MACHINES, usableMachines } from './rules.ts';
+import type { Item, Situation } from './situation.ts';
 
 /** A planned rotation, as its command has found it. */
 export interface Rotation {

@@ -1,11 +1,11 @@
 // The rules of the planner, in their order. Each names the steps of one kind whose needs are met.
-import { about } from '../finding.js';
-import { canHandOver, lackingRoots } from '../machines/handover.js';
-import { type Edit, registration } from '../policy/change.js';
-import { measurementsIn, measurementsInForce, type Wait } from '../policy/policy.js';
-import { answersOnAdminPort, lacksKeys, type Replica, serves } from '../state/replicas.js';
-import type { Rule } from './plan.js';
-import type { Item, Situation } from './situation.js';
+import { about } from '../finding.ts';
+import { canHandOver, lackingRoots } from '../machines/handover.ts';
+import { type Edit, registration } from '../policy/change.ts';
+import { measurementsIn, measurementsInForce, type Wait } from '../policy/policy.ts';
+import { answersOnAdminPort, lacksKeys, type Replica, serves } from '../state/replicas.ts';
+import type { Rule } from './plan.ts';
+import type { Item, Situation } from './situation.ts';
 
 const hasMachine = ({ machines }: Situation, { name }: Pick<Replica, 'name'>): boolean =>
   machines.some((one) => one.name === name);

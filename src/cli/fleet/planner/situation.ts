@@ -1,13 +1,13 @@
 // All that the planner may know. It shows neither where the machines run, nor which kind of policy they have.
-import type { ReplicaEntry } from '../../shared/fleet-file/entries.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import type { Finding } from '../finding.js';
-import type { Machine } from '../folder/machines.js';
-import type { Presence } from '../machines/platform.js';
-import type { Change, Edit } from '../policy/change.js';
-import type { PolicyView, Wait } from '../policy/policy.js';
-import type { PreparedRoot } from '../rotation/rotation-advice.js';
-import type { Replica, Serving } from '../state/replicas.js';
+import type { ReplicaEntry } from '../../shared/fleet-file/entries.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import type { Finding } from '../finding.ts';
+import type { Machine } from '../folder/machines.ts';
+import type { Presence } from '../machines/platform.ts';
+import type { Change, Edit } from '../policy/change.ts';
+import type { PolicyView, Wait } from '../policy/policy.ts';
+import type { PreparedRoot } from '../rotation/rotation-advice.ts';
+import type { Replica, Serving } from '../state/replicas.ts';
 
 /** A machine that the commands have described, that fleet.toml lists, and that is not to be discarded. */
 export interface Described {

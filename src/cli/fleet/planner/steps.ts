@@ -1,23 +1,23 @@
 // Takes one step of a plan.
 import { isDeepStrictEqual } from 'node:util';
-import { backUpFromAny, confirmLastBackup } from '../backup/backup.js';
-import { PersonMustAct, REPEAT } from '../finding.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { activateAfterLeak, leaveOldMachines, makeRoot } from '../leak/leak-root.js';
-import { demandOldMachine } from '../leak/leak-source.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
-import { adopt } from '../machines/adoption.js';
-import { discard } from '../machines/discard.js';
-import { bootstrap } from '../machines/first-root.js';
-import { closeHandoverWindows, join, spreadRoots } from '../machines/handover.js';
-import { deviceOf, measurementsOf } from '../machines/machines.js';
-import { describeAll } from '../machines/new-machines.js';
-import type { Machines } from '../machines/platform.js';
-import { demandNoLockout } from '../machines/replacement.js';
-import { retire } from '../machines/retire.js';
-import { proposeChange } from '../policy/change-policy.js';
-import { demandEveryKmsKnown, demandNewestFolder } from '../policy/old-folder.js';
-import type { Wait } from '../policy/policy.js';
+import { backUpFromAny, confirmLastBackup } from '../backup/backup.ts';
+import { PersonMustAct, REPEAT } from '../finding.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { activateAfterLeak, leaveOldMachines, makeRoot } from '../leak/leak-root.ts';
+import { demandOldMachine } from '../leak/leak-source.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
+import { adopt } from '../machines/adoption.ts';
+import { discard } from '../machines/discard.ts';
+import { bootstrap } from '../machines/first-root.ts';
+import { closeHandoverWindows, join, spreadRoots } from '../machines/handover.ts';
+import { deviceOf, measurementsOf } from '../machines/machines.ts';
+import { describeAll } from '../machines/new-machines.ts';
+import type { Machines } from '../machines/platform.ts';
+import { demandNoLockout } from '../machines/replacement.ts';
+import { retire } from '../machines/retire.ts';
+import { proposeChange } from '../policy/change-policy.ts';
+import { demandEveryKmsKnown, demandNewestFolder } from '../policy/old-folder.ts';
+import type { Wait } from '../policy/policy.ts';
 import {
   activateRoot,
   awaitFollowers,
@@ -25,13 +25,13 @@ import {
   registerFirstRoot,
   registerWithStays,
   secureRoot,
-} from '../rotation/next-root.js';
-import type { PreparedRoot } from '../rotation/rotation-advice.js';
-import type { Run } from '../run.js';
-import { demandWorkingFleet, wholeFleetIn } from '../state/demand.js';
-import type { Picture } from '../state/picture.js';
-import { answersOnAdminPort } from '../state/replicas.js';
-import type { RootStep, Step } from './situation.js';
+} from '../rotation/next-root.ts';
+import type { PreparedRoot } from '../rotation/rotation-advice.ts';
+import type { Run } from '../run.ts';
+import { demandWorkingFleet, wholeFleetIn } from '../state/demand.ts';
+import type { Picture } from '../state/picture.ts';
+import { answersOnAdminPort } from '../state/replicas.ts';
+import type { RootStep, Step } from './situation.ts';
 
 export interface Outcome {
   readonly waits: readonly Wait[];

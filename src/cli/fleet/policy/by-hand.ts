@@ -1,8 +1,8 @@
 // Tells an operator how to change the policy by hand, where the fleet commands cannot or must not.
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { shellWord } from '../../shell-word.js';
-import { type Change, withValues } from './change.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { shellWord } from '../../shell-word.ts';
+import { type Change, withValues } from './change.ts';
 
 export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';
 

@@ -1,9 +1,9 @@
 // For `dstack chain check --explain` in a fleet's folder: names the values of each call, or says that nothing here does.
-import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../../attestation/tee-variant.js';
-import { type AbiValue, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
-import { removedEntries } from '../../chain/contract-history.js';
-import type { Account, Accountant } from '../../chain/explain.js';
-import { inParallel } from '../../chain/in-parallel.js';
+import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../../attestation/tee-variant.ts';
+import { type AbiValue, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.ts';
+import { removedEntries } from '../../chain/contract-history.ts';
+import type { Account, Accountant } from '../../chain/explain.ts';
+import { inParallel } from '../../chain/in-parallel.ts';
 import {
   ACTIVATE_ROOT,
   argumentsOf,
@@ -12,17 +12,17 @@ import {
   nameMarker,
   REGISTER_ROOT,
   WITHDRAW_ROOT,
-} from '../../chain/known-calls.js';
-import { Plan } from '../../chain/plan.js';
-import { hashOfRoot } from '../../chain/roots.js';
-import { isSameEntry, kmsRows } from '../../chain/rows.js';
-import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { readApps } from '../folder/apps.js';
-import { findOrCreate } from './chain-apps.js';
-import { ownerOf } from './chain-owner.js';
-import { durationInWords } from './change.js';
-import { type Answer, FolderProofs, type Proof } from './folder-proofs.js';
+} from '../../chain/known-calls.ts';
+import { Plan } from '../../chain/plan.ts';
+import { hashOfRoot } from '../../chain/roots.ts';
+import { isSameEntry, kmsRows } from '../../chain/rows.ts';
+import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { readApps } from '../folder/apps.ts';
+import { findOrCreate } from './chain-apps.ts';
+import { ownerOf } from './chain-owner.ts';
+import { durationInWords } from './change.ts';
+import { type Answer, FolderProofs, type Proof } from './folder-proofs.ts';
 
 interface Books {
   readonly fleet: FleetFile;

@@ -1,20 +1,20 @@
 // Finds the calls that a contract still needs for some edits, with the planners of `dstack chain`.
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import { accountOf } from '../../chain/accounts.js';
-import { addEntries } from '../../chain/add-entries.js';
-import { listAllowed } from '../../chain/allowed-entries.js';
-import { cancelAdditions, cancelRoot } from '../../chain/cancellations.js';
-import { inParallel } from '../../chain/in-parallel.js';
-import { entryChangeIn } from '../../chain/known-calls.js';
-import type { Plan, Step } from '../../chain/plan.js';
-import { removeEntries } from '../../chain/remove-entries.js';
-import { activateNewRoot, activateRoot, registerRoots, withdrawRoot } from '../../chain/roots.js';
-import { kmsRows, type Rows } from '../../chain/rows.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { refused } from '../run.js';
-import { findOrCreate, planRemoval, planVersion } from './chain-apps.js';
-import { planRaise } from './chain-owner.js';
-import { activates, type Edit, type EditOf, inWords, isRevocation } from './change.js';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import { accountOf } from '../../chain/accounts.ts';
+import { addEntries } from '../../chain/add-entries.ts';
+import { listAllowed } from '../../chain/allowed-entries.ts';
+import { cancelAdditions, cancelRoot } from '../../chain/cancellations.ts';
+import { inParallel } from '../../chain/in-parallel.ts';
+import { entryChangeIn } from '../../chain/known-calls.ts';
+import type { Plan, Step } from '../../chain/plan.ts';
+import { removeEntries } from '../../chain/remove-entries.ts';
+import { activateNewRoot, activateRoot, registerRoots, withdrawRoot } from '../../chain/roots.ts';
+import { kmsRows, type Rows } from '../../chain/rows.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { refused } from '../run.ts';
+import { findOrCreate, planRemoval, planVersion } from './chain-apps.ts';
+import { planRaise } from './chain-owner.ts';
+import { activates, type Edit, type EditOf, inWords, isRevocation } from './change.ts';
 
 export interface Due {
   /** Those that the contract lacks. */

@@ -1,20 +1,20 @@
 // Finds out what has become of the changes that were proposed to a chain.
-import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { areStillAsked } from '../apps/requests.js';
-import { removedEntries } from '../../chain/contract-history.js';
-import { inParallel } from '../../chain/in-parallel.js';
-import { Plan } from '../../chain/plan.js';
-import { idOf, type Proposal, stateOf } from '../../chain/timelock.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { type ChangeRecord, readChanges } from '../folder/changes.js';
-import { readMachines } from '../folder/machines.js';
-import { measurementsOf } from '../machines/machines.js';
-import { dueOf } from './chain-calls.js';
-import { ownerOf } from './chain-owner.js';
-import type { Edit } from './change.js';
-import type { Fate } from './policy.js';
+import { ZERO_HASH } from '../../../kms/policy/chain/abi.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { areStillAsked } from '../apps/requests.ts';
+import { removedEntries } from '../../chain/contract-history.ts';
+import { inParallel } from '../../chain/in-parallel.ts';
+import { Plan } from '../../chain/plan.ts';
+import { idOf, type Proposal, stateOf } from '../../chain/timelock.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { type ChangeRecord, readChanges } from '../folder/changes.ts';
+import { readMachines } from '../folder/machines.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import { dueOf } from './chain-calls.ts';
+import { ownerOf } from './chain-owner.ts';
+import type { Edit } from './change.ts';
+import type { Fate } from './policy.ts';
 
 export const isOpen = ({ fate }: ChangeRecord): boolean =>
   fate === 'unsent' || fate === 'scheduled' || fate === 'executed';

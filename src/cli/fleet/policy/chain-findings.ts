@@ -1,14 +1,14 @@
 // The findings of `dstack fleet status` in a contract. A store is part of the picture, and the judge reads it there.
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { type Finding, finding, POLICY } from '../finding.js';
-import { unknownKmsFinding } from '../judge/policy.js';
-import { measurementsOf } from '../machines/machines.js';
-import type { Run } from '../run.js';
-import type { Picture } from '../state/picture.js';
-import { isOnChain, kmsCommand } from './by-hand.js';
-import { readPolicy } from './change-policy.js';
-import { type Edit, hasDecision, inWords } from './change.js';
-import { measurementsIn, type PolicyView } from './policy.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { type Finding, finding, POLICY } from '../finding.ts';
+import { unknownKmsFinding } from '../judge/policy.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import type { Run } from '../run.ts';
+import type { Picture } from '../state/picture.ts';
+import { isOnChain, kmsCommand } from './by-hand.ts';
+import { readPolicy } from './change-policy.ts';
+import { type Edit, hasDecision, inWords } from './change.ts';
+import { measurementsIn, type PolicyView } from './policy.ts';
 
 /** Also returns the whole view of the policy, which is null if that was not read. */
 export async function chainFindings(

@@ -1,19 +1,19 @@
 // The checks of a contract and its timelock before a change is offered to the signers.
-import { argumentsOf, REGISTER_ROOT } from '../../chain/known-calls.js';
-import { KEEP_ROOT, strandedByRoot } from '../../chain/new-keys.js';
-import type { Plan } from '../../chain/plan.js';
-import { kmsRows } from '../../chain/rows.js';
-import { idOf } from '../../chain/timelock.js';
-import { strandingRefusal } from '../../shared/project/new-keys.js';
-import { finding, Stopped, stoppedAt } from '../finding.js';
-import { readApps } from '../folder/apps.js';
-import { type ChangeRecord, readChanges, removeChangeFiles } from '../folder/changes.js';
-import { refused, type Run } from '../run.js';
-import { otherApplications } from './chain-apps.js';
-import { allowedKmss } from './chain-calls.js';
-import { isOpen, proposalOf } from './chain-fates.js';
-import { activates, type Change, hasDecision } from './change.js';
-import { demandKmssKnown } from './known-kmss.js';
+import { argumentsOf, REGISTER_ROOT } from '../../chain/known-calls.ts';
+import { KEEP_ROOT, strandedByRoot } from '../../chain/new-keys.ts';
+import type { Plan } from '../../chain/plan.ts';
+import { kmsRows } from '../../chain/rows.ts';
+import { idOf } from '../../chain/timelock.ts';
+import { strandingRefusal } from '../../shared/project/new-keys.ts';
+import { finding, Stopped, stoppedAt } from '../finding.ts';
+import { readApps } from '../folder/apps.ts';
+import { type ChangeRecord, readChanges, removeChangeFiles } from '../folder/changes.ts';
+import { refused, type Run } from '../run.ts';
+import { otherApplications } from './chain-apps.ts';
+import { allowedKmss } from './chain-calls.ts';
+import { isOpen, proposalOf } from './chain-fates.ts';
+import { activates, type Change, hasDecision } from './change.ts';
+import { demandKmssKnown } from './known-kmss.ts';
 
 export interface Proposing {
   readonly run: Run;

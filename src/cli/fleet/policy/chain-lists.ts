@@ -1,22 +1,22 @@
 // A policy contract has lists of allowed OS images, KMS measurements and KMS devices for each root epoch. A new root
 // epoch begins with empty lists, so the entries that are in use must be carried over to it.
-import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import type { List } from '../../chain/known-calls.js';
-import { withPlan } from '../../chain/newest-plan.js';
-import { listedIn } from '../../chain/rows.js';
-import { callOnboard } from '../../kms/onboard-client.js';
-import { readApps } from '../folder/apps.js';
-import { readMachines } from '../folder/machines.js';
-import { lookAt } from '../state/look.js';
-import { saveLogOf } from '../logs/saved-logs.js';
-import { deviceOf, measurementsOf } from '../machines/machines.js';
-import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from '../state/replicas.js';
-import type { Run } from '../run.js';
-import { deviceAndImageOf } from '../state/device-and-image.js';
-import type { Edit } from './change.js';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.ts';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import type { List } from '../../chain/known-calls.ts';
+import { withPlan } from '../../chain/newest-plan.ts';
+import { listedIn } from '../../chain/rows.ts';
+import { callOnboard } from '../../kms/onboard-client.ts';
+import { readApps } from '../folder/apps.ts';
+import { readMachines } from '../folder/machines.ts';
+import { lookAt } from '../state/look.ts';
+import { saveLogOf } from '../logs/saved-logs.ts';
+import { deviceOf, measurementsOf } from '../machines/machines.ts';
+import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from '../state/replicas.ts';
+import type { Run } from '../run.ts';
+import { deviceAndImageOf } from '../state/device-and-image.ts';
+import type { Edit } from './change.ts';
 
 /**
  * Returns the edit that gives this root epoch the entries that it needs. They are those that the replicas and

@@ -1,11 +1,11 @@
 // The owner of the contracts, and the delay that the table `[timelock]` of fleet.toml demands.
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import { accountOf, delayOf } from '../../chain/accounts.js';
-import { isDoubtful, ownerInWords, ownershipOf } from '../../chain/control.js';
-import type { Plan } from '../../chain/plan.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { hasHadVersion } from '../apps/requests.js';
-import { type Change, durationInWords, type Edit, isRevocation } from './change.js';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import { accountOf, delayOf } from '../../chain/accounts.ts';
+import { isDoubtful, ownerInWords, ownershipOf } from '../../chain/control.ts';
+import type { Plan } from '../../chain/plan.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { hasHadVersion } from '../apps/requests.ts';
+import { type Change, durationInWords, type Edit, isRevocation } from './change.ts';
 
 const timelockOf = ({ timelock }: FleetFile): Hex | null => timelock && `0x${timelock.address}`;
 

@@ -1,22 +1,22 @@
 // Proposes a change to a chain. Its record is saved before its file, so that a killed command proposes nothing twice.
 import { isDeepStrictEqual } from 'node:util';
-import { contractFunction, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
-import { inParallel } from '../../chain/in-parallel.js';
-import { ACTIVATE_ROOT, argumentsOf, entryChangeIn, REGISTER_ROOT, WITHDRAW_ROOT } from '../../chain/known-calls.js';
-import { nextOperation, vetoOf } from '../../chain/operations.js';
-import type { Plan, Step } from '../../chain/plan.js';
-import { kmsRows } from '../../chain/rows.js';
-import { CANCEL } from '../../chain/timelock.js';
-import { isAskedNow } from '../apps/requests.js';
-import { type Stopped, stoppedAt } from '../finding.js';
-import { type ChangeRecord, readChanges, removeChangeFiles, saveChanges } from '../folder/changes.js';
-import { refused, type Run } from '../run.js';
-import { type Due, dueOf } from './chain-calls.js';
-import { fatesOf, isOpen } from './chain-fates.js';
-import { finalIdOf } from './chain-apps.js';
-import { ownerOf } from './chain-owner.js';
-import { headingOf, joined, offer, type Sendable, waitFor } from './chain-waits.js';
-import { activates, type Change, type Edit, hasDecision, inWords, isRevocation, removesVersions } from './change.js';
+import { contractFunction, ZERO_HASH } from '../../../kms/policy/chain/abi.ts';
+import { inParallel } from '../../chain/in-parallel.ts';
+import { ACTIVATE_ROOT, argumentsOf, entryChangeIn, REGISTER_ROOT, WITHDRAW_ROOT } from '../../chain/known-calls.ts';
+import { nextOperation, vetoOf } from '../../chain/operations.ts';
+import type { Plan, Step } from '../../chain/plan.ts';
+import { kmsRows } from '../../chain/rows.ts';
+import { CANCEL } from '../../chain/timelock.ts';
+import { isAskedNow } from '../apps/requests.ts';
+import { type Stopped, stoppedAt } from '../finding.ts';
+import { type ChangeRecord, readChanges, removeChangeFiles, saveChanges } from '../folder/changes.ts';
+import { refused, type Run } from '../run.ts';
+import { type Due, dueOf } from './chain-calls.ts';
+import { fatesOf, isOpen } from './chain-fates.ts';
+import { finalIdOf } from './chain-apps.ts';
+import { ownerOf } from './chain-owner.ts';
+import { headingOf, joined, offer, type Sendable, waitFor } from './chain-waits.ts';
+import { activates, type Change, type Edit, hasDecision, inWords, isRevocation, removesVersions } from './change.ts';
 import {
   demandCompleteSearch,
   demandEmptyTimelock,
@@ -24,8 +24,8 @@ import {
   demandSingleRegistration,
   type Proposing,
   recordsAbout,
-} from './chain-guards.js';
-import type { Fate, Progress } from './policy.js';
+} from './chain-guards.ts';
+import type { Fate, Progress } from './policy.ts';
 
 const INDEPENDENT = new Set<Edit['kind']>(['allow-kms', 'remove-kms', 'allow-device', 'create-app', 'allow-version']);
 

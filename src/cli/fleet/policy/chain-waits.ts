@@ -1,20 +1,20 @@
 // Writes the file with which a change takes its next step on a chain, and says for whom the change waits.
-import { type Call, type Hex, keccak } from '../../../kms/policy/chain/abi.js';
-import { castScript } from '../../chain/cast-script.js';
-import { type Owner, ownershipOf } from '../../chain/control.js';
-import { utc } from '../../chain/describe.js';
-import type { Plan } from '../../chain/plan.js';
-import { batchText } from '../../chain/safe-batch.js';
-import { executionOf, idOf, schedulingOf, stateOf } from '../../chain/timelock.js';
-import type { Role, Transaction } from '../../chain/transactions.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { HERE } from '../../shared/fleet-folder/paths.js';
-import { shellWord } from '../../shell-word.js';
-import { finding } from '../finding.js';
-import { changeFile, type ChangeRecord, hasChangeFile, saveChangeFiles } from '../folder/changes.js';
-import { proposalOf } from './chain-fates.js';
-import { activates, durationInWords, inWords } from './change.js';
-import type { Wait } from './policy.js';
+import { type Call, type Hex, keccak } from '../../../kms/policy/chain/abi.ts';
+import { castScript } from '../../chain/cast-script.ts';
+import { type Owner, ownershipOf } from '../../chain/control.ts';
+import { utc } from '../../chain/describe.ts';
+import type { Plan } from '../../chain/plan.ts';
+import { batchText } from '../../chain/safe-batch.ts';
+import { executionOf, idOf, schedulingOf, stateOf } from '../../chain/timelock.ts';
+import type { Role, Transaction } from '../../chain/transactions.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { HERE } from '../../shared/fleet-folder/paths.ts';
+import { shellWord } from '../../shell-word.ts';
+import { finding } from '../finding.ts';
+import { changeFile, type ChangeRecord, hasChangeFile, saveChangeFiles } from '../folder/changes.ts';
+import { proposalOf } from './chain-fates.ts';
+import { activates, durationInWords, inWords } from './change.ts';
+import type { Wait } from './policy.ts';
 
 export interface Sendable {
   readonly to: Hex;

@@ -1,16 +1,16 @@
 // Reads and changes the policy of a fleet, whichever kind it has, and waits until the replicas follow a change.
-import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { type Finding, finding, PersonMustAct, REPEAT } from '../finding.js';
-import { recordAppEdits } from '../apps/requests.js';
-import { markListed, readMachines } from '../folder/machines.js';
-import { mergeAdvice, servingAdvice } from '../judge/policy-in-force.js';
-import { pollUntil, type Run } from '../run.js';
-import { demandPolicyInForce } from '../state/demand.js';
-import { instructions } from './by-hand.js';
-import { chainPolicy } from './chain.js';
-import { type Change, inWords, withValues } from './change.js';
-import type { Policy, PolicyView, Wait } from './policy.js';
-import { storePolicy } from './store.js';
+import { hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { type Finding, finding, PersonMustAct, REPEAT } from '../finding.ts';
+import { recordAppEdits } from '../apps/requests.ts';
+import { markListed, readMachines } from '../folder/machines.ts';
+import { mergeAdvice, servingAdvice } from '../judge/policy-in-force.ts';
+import { pollUntil, type Run } from '../run.ts';
+import { demandPolicyInForce } from '../state/demand.ts';
+import { instructions } from './by-hand.ts';
+import { chainPolicy } from './chain.ts';
+import { type Change, inWords, withValues } from './change.ts';
+import type { Policy, PolicyView, Wait } from './policy.ts';
+import { storePolicy } from './store.ts';
 
 /** null under a third party's policy service, which the commands can neither read nor change. */
 function policyFor(run: Run): Policy | null {

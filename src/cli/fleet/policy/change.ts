@@ -1,10 +1,10 @@
 // A change of the policy as plain data. Hex is in lower case, without 0x. Making an edit twice changes nothing.
 import { z } from 'zod';
-import { perObject } from '../../../lib/async/per-object.js';
-import { PLATFORMS } from '../../../attestation/tee-variant.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import { versionName } from '../apps/version-name.js';
-import type { Code } from '../finding.js';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { PLATFORMS } from '../../../attestation/tee-variant.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import { versionName } from '../apps/version-name.ts';
+import type { Code } from '../finding.ts';
 
 const hexText = z.string().regex(/^[0-9a-f]*$/);
 const hashes = z.array(hexText).readonly();

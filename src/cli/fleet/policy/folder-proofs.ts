@@ -1,25 +1,25 @@
 // Proves, for a signer, what a hash or a root is. A record only says where to look: each value is computed again from
 // the saved files, verified from the saved evidence, or stated in a file that people write. No secret is read.
-import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { DstackError, messageChain } from '../../../lib/errors/base.js';
-import { readCompose } from '../../image/compose-file.js';
-import { trustOfFleet } from '../../shared/evidence/trust.js';
-import { verifyRoot } from '../../shared/evidence/verify-root.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { HERE, rootFile } from '../../shared/fleet-folder/paths.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { APP_COMPOSE, firstAppId } from '../../shared/project/project.js';
-import { versionName } from '../apps/version-name.js';
-import { enclaveHash } from '../apps/versions.js';
-import { osImagesBeside, readApps, readManifestOf, type Version, versionFolder } from '../folder/apps.js';
-import { appComposeFile, type Machine, readAppComposeOf, readEvidenceOf, readMachines } from '../folder/machines.js';
-import { identityIn } from '../machines/gcp/identity.js';
-import { measurementsOf } from '../machines/machines.js';
-import { measureReal, measureSimulated } from '../machines/measure-machine.js';
-import { refused } from '../run.js';
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { DstackError, messageChain } from '../../../lib/errors/base.ts';
+import { readCompose } from '../../image/compose-file.ts';
+import { trustOfFleet } from '../../shared/evidence/trust.ts';
+import { verifyRoot } from '../../shared/evidence/verify-root.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { HERE, rootFile } from '../../shared/fleet-folder/paths.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { APP_COMPOSE, firstAppId } from '../../shared/project/project.ts';
+import { versionName } from '../apps/version-name.ts';
+import { enclaveHash } from '../apps/versions.ts';
+import { osImagesBeside, readApps, readManifestOf, type Version, versionFolder } from '../folder/apps.ts';
+import { appComposeFile, type Machine, readAppComposeOf, readEvidenceOf, readMachines } from '../folder/machines.ts';
+import { identityIn } from '../machines/gcp/identity.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import { measureReal, measureSimulated } from '../machines/measure-machine.ts';
+import { refused } from '../run.ts';
 
 export interface Proof {
   /** Such as "the KMS kms-1". */

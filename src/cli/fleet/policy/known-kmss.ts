@@ -1,7 +1,7 @@
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { Stopped } from '../finding.js';
-import { unknownKmsFinding } from '../judge/policy.js';
-import type { EditOf } from './change.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { Stopped } from '../finding.ts';
+import { unknownKmsFinding } from '../judge/policy.ts';
+import type { EditOf } from './change.ts';
 
 /**
  * Stops a planned activation if the policy allows a KMS that the edit does not know. The commands have not given that

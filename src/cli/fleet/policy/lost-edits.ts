@@ -1,12 +1,12 @@
 // Lists the edits that an old copy of the policy lacks, as far as the fleet's folder and the replicas show them.
-import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { shellWord } from '../../shell-word.js';
-import type { Code, Finding } from '../finding.js';
-import { rootFile } from '../../shared/fleet-folder/paths.js';
-import { measurementsOf } from '../machines/machines.js';
-import type { Picture, Store } from '../state/picture.js';
-import { serves } from '../state/replicas.js';
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { shellWord } from '../../shell-word.ts';
+import type { Code, Finding } from '../finding.ts';
+import { rootFile } from '../../shared/fleet-folder/paths.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import type { Picture, Store } from '../state/picture.ts';
+import { serves } from '../state/replicas.ts';
 
 /** Each of these names a revocation that the fleet's folder remembers, and that the policy lacks. */
 const LOST_REVOCATIONS: readonly Code[] = ['RETIRED_KMS_ALLOWED', 'LEAKED_VERSION_ALLOWED'];

@@ -1,13 +1,13 @@
 // Looks in the fleet's folder for a copy of the policy with revisions that the policy has lost.
-import { isMadeFrom } from '../../../kms/policy/file/lineage.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { MAX_REVISION, type Revision } from '../../../kms/authorization/revision.js';
-import { DstackError, orNull } from '../../../lib/errors/base.js';
-import type { PolicyDocument } from '../../policy/document.js';
-import { loadPolicyFile } from '../../policy/edit.js';
-import type { UndoneEdits } from '../../policy/later-edits.js';
-import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { backupsOf, policyInBackup } from '../folder/backups.js';
+import { isMadeFrom } from '../../../kms/policy/file/lineage.ts';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { MAX_REVISION, type Revision } from '../../../kms/authorization/revision.ts';
+import { DstackError, orNull } from '../../../lib/errors/base.ts';
+import type { PolicyDocument } from '../../policy/document.ts';
+import { loadPolicyFile } from '../../policy/edit.ts';
+import type { UndoneEdits } from '../../policy/later-edits.ts';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { backupsOf, policyInBackup } from '../folder/backups.ts';
 
 export interface NewerCopy {
   readonly path: string;
@@ -54,6 +54,6 @@ export async function newerCopyOf(fleet: FleetFile, policy: Present | null): Pro
 async function undoneBy(copy: PolicyDocument, fleet: FleetFile, policy: Present | null): Promise<UndoneEdits | null> {
   if (policy === null || isMadeFrom(copy.get([]))(policy.revision)) return NO_EDITS;
   if (!hasDatabase(fleet)) return null;
-  const { undoneInDatabase } = await import('../../policy/undone-edits.js');
+  const { undoneInDatabase } = await import('../../policy/undone-edits.ts');
   return undoneInDatabase(String(fleet.policy), copy);
 }

@@ -1,13 +1,13 @@
 // An old copy of a fleet's folder lacks the newest machines, which the policy has.
-import { finding, POLICY, Stopped } from '../finding.js';
-import { readMachines } from '../folder/machines.js';
-import { unknownKmsFinding } from '../judge/policy.js';
-import { measurementsOf } from '../machines/machines.js';
-import type { Run } from '../run.js';
-import type { Replica } from '../state/replicas.js';
-import { isOnChain } from './by-hand.js';
-import { readPolicy } from './change-policy.js';
-import { measurementsIn, type PolicyView } from './policy.js';
+import { finding, POLICY, Stopped } from '../finding.ts';
+import { readMachines } from '../folder/machines.ts';
+import { unknownKmsFinding } from '../judge/policy.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import type { Run } from '../run.ts';
+import type { Replica } from '../state/replicas.ts';
+import { isOnChain } from './by-hand.ts';
+import { readPolicy } from './change-policy.ts';
+import { measurementsIn, type PolicyView } from './policy.ts';
 
 /** @throws Stopped if the policy allows a KMS that neither the folder nor --without names */
 function demandKnown({ fleet, acknowledged = [] }: Run, replicas: readonly Replica[], view: PolicyView | null): void {

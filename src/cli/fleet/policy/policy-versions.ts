@@ -1,4 +1,4 @@
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
 
 /** One version of an application, as a policy allows it. */
 export interface AllowedVersion {

@@ -1,7 +1,7 @@
 // The interface of the fleet commands to a policy. A store, which is a file or a database, applies a change at once. A chain
 // waits for its signers and its timelock. docs/design/fleet.md has the rules for changes.
-import type { Finding } from '../finding.js';
-import type { Change, Edit } from './change.js';
+import type { Finding } from '../finding.ts';
+import type { Change, Edit } from './change.ts';
 
 /** Why a command cannot go on yet, for whom it waits, and until when if that is known. */
 export type Wait = Finding & { readonly who: 'you' | 'signers' | 'chain'; readonly until?: Date };

@@ -1,10 +1,10 @@
 // A quorum hides a provider that never answers, and a machine can never correct its providers.
-import { Chain } from '../../../kms/policy/chain/chain.js';
-import { reviewChain } from '../../../kms/policy/chain/review.js';
-import { RATE_LIMIT_MS } from '../../chain/newest-plan.js';
-import { usingChain } from '../../chain/plan.js';
-import { POLICY } from '../finding.js';
-import { refused, type Run } from '../run.js';
+import { Chain } from '../../../kms/policy/chain/chain.ts';
+import { reviewChain } from '../../../kms/policy/chain/review.ts';
+import { RATE_LIMIT_MS } from '../../chain/newest-plan.ts';
+import { usingChain } from '../../chain/plan.ts';
+import { POLICY } from '../finding.ts';
+import { refused, type Run } from '../run.ts';
 
 /** @throws CommandError REFUSED unless every provider of the chain has a vote, or --without names the policy */
 export async function demandEveryProvider({ fleet, withoutPolicy = false }: Run): Promise<void> {

@@ -1,16 +1,16 @@
 // Tells `dstack policy` which replicas may still decide by the policy from before a revocation. It asks only public
 // calls and takes no lock, so any editor can use it, also while a fleet command runs.
 import { setTimeout as delay } from 'node:timers/promises';
-import { PUBLIC_ANSWER_MS } from '../../../kms/self/self-authorization.js';
-import { DstackError, messageChain } from '../../../lib/errors/base.js';
-import { isServing } from '../../kms/onboard-client.js';
-import type { Unconfirmed } from '../../policy/confirmation.js';
-import { loadPolicy } from '../../policy/edit.js';
-import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { pollUntil } from '../run.js';
-import { shownDigest } from '../state/look.js';
-import { isInFleetFile, onboardUrl } from '../state/replicas.js';
+import { PUBLIC_ANSWER_MS } from '../../../kms/self/self-authorization.ts';
+import { DstackError, messageChain } from '../../../lib/errors/base.ts';
+import { isServing } from '../../kms/onboard-client.ts';
+import type { Unconfirmed } from '../../policy/confirmation.ts';
+import { loadPolicy } from '../../policy/edit.ts';
+import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { pollUntil } from '../run.ts';
+import { shownDigest } from '../state/look.ts';
+import { isInFleetFile, onboardUrl } from '../state/replicas.ts';
 
 type Address = Pick<Machine, 'name' | 'url'>;
 

@@ -1,14 +1,14 @@
 // The edits of applications in a store.
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { entryOf, refused } from '../../policy/changes.js';
-import type { PolicyDocument } from '../../policy/document.js';
-import { addPlatforms } from '../../policy/platforms.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { versionName } from '../apps/version-name.js';
-import type { EditOf } from './change.js';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { entryOf, refused } from '../../policy/changes.ts';
+import type { PolicyDocument } from '../../policy/document.ts';
+import { addPlatforms } from '../../policy/platforms.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { versionName } from '../apps/version-name.ts';
+import type { EditOf } from './change.ts';
 
 /** It follows from the first root and the name, so a lost folder loses no id, and no two fleets share one. */
 export function idOfName(fleet: FleetFile, name: string): string {

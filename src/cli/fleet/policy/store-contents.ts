@@ -1,10 +1,10 @@
 // Reads what only a store shows: its applications, its mistakes and its text. Under any other policy these find nothing.
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { loadPolicy } from '../../policy/edit.js';
-import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { readNamedFile } from '../../shared/fleet-folder/named-files.js';
-import { refused } from '../run.js';
-import { type AllowedVersion, versionsIn } from './policy-versions.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { loadPolicy } from '../../policy/edit.ts';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { readNamedFile } from '../../shared/fleet-folder/named-files.ts';
+import { refused } from '../run.ts';
+import { type AllowedVersion, versionsIn } from './policy-versions.ts';
 
 /** Reads the policy file or the database. The result is null if fleet.toml names neither. */
 export async function policyOf({ policy }: FleetFile): Promise<PolicyParts | null> {
@@ -44,6 +44,6 @@ export async function policyCopy(fleet: FleetFile): Promise<string | null> {
   const place = fleet.policy;
   if (place === null) return null;
   if (!hasDatabase(fleet)) return readNamedFile(place);
-  const { exportOf } = await import('../../policy/transfer.js');
+  const { exportOf } = await import('../../policy/transfer.ts');
   return exportOf(await loadPolicy(place));
 }

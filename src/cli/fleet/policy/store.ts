@@ -1,5 +1,5 @@
 // The policy in a store, which is the file or the database that fleet.toml names. A change is one edit of it.
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
 import {
   activateRoot,
   allowKms,
@@ -12,22 +12,22 @@ import {
   setAppEpoch,
   stayAll,
   withdrawRoot,
-} from '../../policy/changes.js';
-import type { PolicyDocument } from '../../policy/document.js';
-import { editPolicy, loadPolicy } from '../../policy/edit.js';
-import { assertNoSharedEnclaveImage } from '../../policy/enclave-images.js';
-import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { namesPlatforms } from '../../shared/project/platforms.js';
-import type { Run } from '../run.js';
-import { demandPolicyInForce } from '../state/demand.js';
-import { finding } from '../finding.js';
-import { demandPlatformAllowed } from '../machines/platforms.js';
-import { type Change, type Edit, type EditOf, inWords, removesVersions, withValues } from './change.js';
-import { demandKmssKnown } from './known-kmss.js';
-import { NO_VERSIONS, type Policy, type PolicyView, type Progress } from './policy.js';
-import { replicasBehind } from './replicas-behind.js';
-import { allowVersion, idOfName, removeVersions } from './store-apps.js';
+} from '../../policy/changes.ts';
+import type { PolicyDocument } from '../../policy/document.ts';
+import { editPolicy, loadPolicy } from '../../policy/edit.ts';
+import { assertNoSharedEnclaveImage } from '../../policy/enclave-images.ts';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { namesPlatforms } from '../../shared/project/platforms.ts';
+import type { Run } from '../run.ts';
+import { demandPolicyInForce } from '../state/demand.ts';
+import { finding } from '../finding.ts';
+import { demandPlatformAllowed } from '../machines/platforms.ts';
+import { type Change, type Edit, type EditOf, inWords, removesVersions, withValues } from './change.ts';
+import { demandKmssKnown } from './known-kmss.ts';
+import { NO_VERSIONS, type Policy, type PolicyView, type Progress } from './policy.ts';
+import { replicasBehind } from './replicas-behind.ts';
+import { allowVersion, idOfName, removeVersions } from './store-apps.ts';
 
 export function storePolicy(run: Run, place: string): Policy {
   return {

@@ -1,19 +1,19 @@
 // The policy is the state that a team shares. These are its entries, in force or queued, that this folder does not account for.
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { readNamedFile, simulatorFiles } from '../../shared/fleet-folder/named-files.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { shellWord } from '../../shell-word.js';
-import { versionName } from '../apps/version-name.js';
-import { type Finding, finding } from '../finding.js';
-import { type App, osImagesBeside, readApps } from '../folder/apps.js';
-import { readChanges } from '../folder/changes.js';
-import type { Run } from '../run.js';
-import { deviceAndImageOf } from '../state/device-and-image.js';
-import type { Picture } from '../state/picture.js';
-import { serves } from '../state/replicas.js';
-import { isOnChain } from './by-hand.js';
-import { type PolicyView, versionsOf } from './policy.js';
+import { parseIfJson } from '../../../lib/encoding/json-limits.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { readNamedFile, simulatorFiles } from '../../shared/fleet-folder/named-files.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { shellWord } from '../../shell-word.ts';
+import { versionName } from '../apps/version-name.ts';
+import { type Finding, finding } from '../finding.ts';
+import { type App, osImagesBeside, readApps } from '../folder/apps.ts';
+import { readChanges } from '../folder/changes.ts';
+import type { Run } from '../run.ts';
+import { deviceAndImageOf } from '../state/device-and-image.ts';
+import type { Picture } from '../state/picture.ts';
+import { serves } from '../state/replicas.ts';
+import { isOnChain } from './by-hand.ts';
+import { type PolicyView, versionsOf } from './policy.ts';
 
 /** @param remedy how to take the entry back */
 function unknownEntry({ acknowledged = [] }: Run, value: string, fact: string, remedy: string): Finding {

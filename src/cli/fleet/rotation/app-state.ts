@@ -1,21 +1,21 @@
 // The steps that two commands share: the planned rotation of one application, and the rotation after its leak.
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { KMS } from '../../../../gen/dstack/kms/v1/kms_pb.js';
-import { openPinnedKms } from '../../../client/pinned-kms.js';
-import { leakedEpochIn } from '../../../kms/epochs/app-leak.js';
-import { noteAppEpochs } from '../state/app-epochs.js';
-import { demandWorkingFleet } from '../state/demand.js';
-import { finding, Stopped } from '../finding.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import type { AppState } from '../leak/leak-number.js';
-import { SLOW_CALL_MS } from '../state/main-port.js';
-import type { Picture } from '../state/picture.js';
-import { demandReadablePart, policyOf } from '../policy/store-contents.js';
-import type { Administered } from '../state/replicas.js';
-import { converge } from '../planner/converge.js';
-import { ROOT_RULES } from '../planner/root-rules.js';
-import { wholeFleetIn } from '../state/demand.js';
-import { refused, type Run } from '../run.js';
+import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { KMS } from '../../../../gen/dstack/kms/v1/kms_pb.ts';
+import { openPinnedKms } from '../../../client/pinned-kms.ts';
+import { leakedEpochIn } from '../../../kms/epochs/app-leak.ts';
+import { noteAppEpochs } from '../state/app-epochs.ts';
+import { demandWorkingFleet } from '../state/demand.ts';
+import { finding, Stopped } from '../finding.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import type { AppState } from '../leak/leak-number.ts';
+import { SLOW_CALL_MS } from '../state/main-port.ts';
+import type { Picture } from '../state/picture.ts';
+import { demandReadablePart, policyOf } from '../policy/store-contents.ts';
+import type { Administered } from '../state/replicas.ts';
+import { converge } from '../planner/converge.ts';
+import { ROOT_RULES } from '../planner/root-rules.ts';
+import { wholeFleetIn } from '../state/demand.ts';
+import { refused, type Run } from '../run.ts';
 
 /** An application, and how it stood when the command began. */
 export interface App {

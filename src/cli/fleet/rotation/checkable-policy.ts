@@ -1,8 +1,8 @@
 // Another party's policy service shows neither what it allows nor whether a change is in force, so nothing is rotated under it.
-import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { refused, type Run } from '../run.js';
-import { lookAt } from '../state/look.js';
-import { serves } from '../state/replicas.js';
+import { recordsOf } from '../../shared/fleet-folder/records.ts';
+import { refused, type Run } from '../run.ts';
+import { lookAt } from '../state/look.ts';
+import { serves } from '../state/replicas.ts';
 
 /** @throws CommandError REFUSED unless the policy is on a chain, or is that of `dstack policy serve` and fleet.toml names it */
 export async function demandCheckablePolicy(run: Run): Promise<void> {

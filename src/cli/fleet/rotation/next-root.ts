@@ -1,38 +1,38 @@
 // The steps of a planned rotation. planner/root-rules.ts decides when each is taken.
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { demandNextVersions } from '../apps/next-versions.js';
-import { allowancesWithActivation } from '../apps/requests.js';
-import { ensureBackup } from '../backup/backup.js';
-import { linesOf, PersonMustAct, stoppedAt } from '../finding.js';
-import { readMachines } from '../folder/machines.js';
-import { movedNotes } from '../judge/applications.js';
-import { judge } from '../judge/judge.js';
-import { measurementsOf } from '../machines/machines.js';
-import { listsOf } from '../policy/chain-lists.js';
-import { changePolicy, readPolicy } from '../policy/change-policy.js';
-import { activation, type Edit, registration } from '../policy/change.js';
-import { demandNewestFolder } from '../policy/old-folder.js';
-import { measurementsInForce } from '../policy/policy.js';
-import { policyOf } from '../policy/store-contents.js';
-import { refused, type Run } from '../run.js';
-import { demandWorkingFleet, wholeFleet, wholeFleetIn } from '../state/demand.js';
-import { heldRoots } from '../state/look.js';
-import { SLOW_CALL_MS } from '../state/main-port.js';
-import { withDetails } from '../state/picture.js';
+import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { demandNextVersions } from '../apps/next-versions.ts';
+import { allowancesWithActivation } from '../apps/requests.ts';
+import { ensureBackup } from '../backup/backup.ts';
+import { linesOf, PersonMustAct, stoppedAt } from '../finding.ts';
+import { readMachines } from '../folder/machines.ts';
+import { movedNotes } from '../judge/applications.ts';
+import { judge } from '../judge/judge.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import { listsOf } from '../policy/chain-lists.ts';
+import { changePolicy, readPolicy } from '../policy/change-policy.ts';
+import { activation, type Edit, registration } from '../policy/change.ts';
+import { demandNewestFolder } from '../policy/old-folder.ts';
+import { measurementsInForce } from '../policy/policy.ts';
+import { policyOf } from '../policy/store-contents.ts';
+import { refused, type Run } from '../run.ts';
+import { demandWorkingFleet, wholeFleet, wholeFleetIn } from '../state/demand.ts';
+import { heldRoots } from '../state/look.ts';
+import { SLOW_CALL_MS } from '../state/main-port.ts';
+import { withDetails } from '../state/picture.ts';
 import {
   type Administered,
   hasRoomForAuditLog,
   lacksRegistration,
   type Replica,
   stateOfRoot,
-} from '../state/replicas.js';
-import { isSameRoot, trustRoot } from '../state/trusted-roots.js';
-import { movedApps, noteHeld, noteStays } from './preparation.js';
-import { type PreparedRoot, risksOf } from './rotation-advice.js';
-import { assertPublished, writeTokenKeys } from './token-keys.js';
-import { waitForAgents } from './wait-for-agents.js';
+} from '../state/replicas.ts';
+import { isSameRoot, trustRoot } from '../state/trusted-roots.ts';
+import { movedApps, noteHeld, noteStays } from './preparation.ts';
+import { type PreparedRoot, risksOf } from './rotation-advice.ts';
+import { assertPublished, writeTokenKeys } from './token-keys.ts';
+import { waitForAgents } from './wait-for-agents.ts';
 
 /** Asks the replicas again, and names those that match. */
 async function namesOfReplicasWhere(run: Run, matches: (replica: Administered) => boolean): Promise<string[]> {

@@ -1,12 +1,12 @@
 // The activation of a root needs two facts of its preparation: which applications were moved meanwhile, and for how
 // long the replicas have published its CA.
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { pastOfApp, readPast } from '../../policy/past.js';
-import { knownAppEpochs } from '../state/app-epochs.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { type Preparation, recordsOf, saveAppEpochs } from '../../shared/fleet-folder/records.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import type { Administered } from '../state/replicas.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { pastOfApp, readPast } from '../../policy/past.ts';
+import { knownAppEpochs } from '../state/app-epochs.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { type Preparation, recordsOf, saveAppEpochs } from '../../shared/fleet-folder/records.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import type { Administered } from '../state/replicas.ts';
 
 function preparationOf(fleet: FleetFile, { k256_pubkey: root }: Root): Preparation {
   const { preparation } = recordsOf(fleet);

@@ -1,6 +1,6 @@
 // The planned rotation of one application, which moves it to a higher app epoch.
-import { versionsOf, versionsWithDisk } from '../../policy/new-keys.js';
-import { pastOfApp, readPast } from '../../policy/past.js';
+import { versionsOf, versionsWithDisk } from '../../policy/new-keys.ts';
+import { pastOfApp, readPast } from '../../policy/past.ts';
 import {
   composeFilesOf,
   KEEP_APP_EPOCH,
@@ -8,10 +8,10 @@ import {
   strandedVersions,
   strandingRefusal,
   unknownDisks,
-} from '../../shared/project/new-keys.js';
-import { composeFilesOfApp } from '../folder/apps.js';
-import { policyOf } from '../policy/store-contents.js';
-import { knownAppEpochs } from '../state/app-epochs.js';
+} from '../../shared/project/new-keys.ts';
+import { composeFilesOfApp } from '../folder/apps.ts';
+import { policyOf } from '../policy/store-contents.ts';
+import { knownAppEpochs } from '../state/app-epochs.ts';
 import {
   type App,
   appStatesOf,
@@ -20,13 +20,13 @@ import {
   isPossibleAppEpoch,
   lookAtApp,
   refusalWithNextCommand,
-} from './app-state.js';
-import { ensureBackup } from '../backup/backup.js';
-import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.js';
-import { stoppedAt } from '../finding.js';
-import { changePolicy } from '../policy/change-policy.js';
-import { EARLIER_KEYS } from './rotation-advice.js';
-import type { Run } from '../run.js';
+} from './app-state.ts';
+import { ensureBackup } from '../backup/backup.ts';
+import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.ts';
+import { stoppedAt } from '../finding.ts';
+import { changePolicy } from '../policy/change-policy.ts';
+import { EARLIER_KEYS } from './rotation-advice.ts';
+import type { Run } from '../run.ts';
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(run: Run, appId: string, wantedEpoch: number | undefined): Promise<readonly string[]> {

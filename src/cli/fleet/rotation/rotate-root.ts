@@ -1,19 +1,19 @@
 // The planned rotation of the root. `dstack fleet rotate` prepares the next root, and a later call with --activate
 // makes it current. The planner decides the steps.
-import { currentCaFile } from '../../shared/fleet-folder/paths.js';
-import { deploymentsUnder } from '../apps/allow.js';
-import { ensureBackup } from '../backup/backup.js';
-import { about, linesOf } from '../finding.js';
-import { judge } from '../judge/judge.js';
-import { converge } from '../planner/converge.js';
-import { ROOT_RULES } from '../planner/root-rules.js';
-import { readPolicy } from '../policy/change-policy.js';
-import { refused, type Run } from '../run.js';
-import { demandWorkingFleet, everyReplica, wholeFleetIn } from '../state/demand.js';
-import { observe, withDetails } from '../state/picture.js';
-import { type Administered, stateOfRoot } from '../state/replicas.js';
-import { EARLIER_KEYS } from './rotation-advice.js';
-import { writeTokenKeys } from './token-keys.js';
+import { currentCaFile } from '../../shared/fleet-folder/paths.ts';
+import { deploymentsUnder } from '../apps/allow.ts';
+import { ensureBackup } from '../backup/backup.ts';
+import { about, linesOf } from '../finding.ts';
+import { judge } from '../judge/judge.ts';
+import { converge } from '../planner/converge.ts';
+import { ROOT_RULES } from '../planner/root-rules.ts';
+import { readPolicy } from '../policy/change-policy.ts';
+import { refused, type Run } from '../run.ts';
+import { demandWorkingFleet, everyReplica, wholeFleetIn } from '../state/demand.ts';
+import { observe, withDetails } from '../state/picture.ts';
+import { type Administered, stateOfRoot } from '../state/replicas.ts';
+import { EARLIER_KEYS } from './rotation-advice.ts';
+import { writeTokenKeys } from './token-keys.ts';
 
 /**
  * Prepares the next root, and activates it if `activate` is true. With `activate` it creates no root, so that a

@@ -1,12 +1,12 @@
 // The words of a planned rotation. An application is stranded if it would lose its keys at the activation.
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { allowAdvice } from '../apps/versions.js';
-import { finding, type Finding, PersonMustAct } from '../finding.js';
-import { unknownMeasurements } from '../judge/policy.js';
-import { everyReplica } from '../state/demand.js';
-import type { Picture } from '../state/picture.js';
-import type { TokenKeys } from './token-keys.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { policyOptions } from '../../shared/fleet-file/policy-places.ts';
+import { allowAdvice } from '../apps/versions.ts';
+import { finding, type Finding, PersonMustAct } from '../finding.ts';
+import { unknownMeasurements } from '../judge/policy.ts';
+import { everyReplica } from '../state/demand.ts';
+import type { Picture } from '../state/picture.ts';
+import type { TokenKeys } from './token-keys.ts';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
 

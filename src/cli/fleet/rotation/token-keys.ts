@@ -1,16 +1,16 @@
 // The public keys with which relying parties verify the KMS's tokens (JWTs). The commands write them to issuer/ as
 // static files, and the operator publishes those at the issuer's address.
 import { z } from 'zod';
-import { JWKS_PATH } from '../../../kms/identity/openid-documents.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { callUrl } from '../../call-url.js';
-import { writeIssuer } from '../../kms/issuer.js';
-import { terminalIo } from '../../terminal-io.js';
-import { finding, PersonMustAct } from '../finding.js';
-import { caFile, issuerFolder } from '../../shared/fleet-folder/paths.js';
-import { SLOW_CALL_MS } from '../state/main-port.js';
-import type { Serving } from '../state/replicas.js';
-import type { Run } from '../run.js';
+import { JWKS_PATH } from '../../../kms/identity/openid-documents.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { callUrl } from '../../call-url.ts';
+import { writeIssuer } from '../../kms/issuer.ts';
+import { terminalIo } from '../../terminal-io.ts';
+import { finding, PersonMustAct } from '../finding.ts';
+import { caFile, issuerFolder } from '../../shared/fleet-folder/paths.ts';
+import { SLOW_CALL_MS } from '../state/main-port.ts';
+import type { Serving } from '../state/replicas.ts';
+import type { Run } from '../run.ts';
 
 const written = z.object({ keys: z.array(z.object({ kid: z.string(), state: z.string() })) });
 

@@ -1,13 +1,13 @@
 // Holds the activation of a root back until the agents can know its CA.
 import { setTimeout as delay } from 'node:timers/promises';
-import type { StoredLog } from '../../../kms/audit/log-pages.js';
-import { parseRecord } from '../../../kms/audit/segment.js';
-import { fetchPage } from '../../audit/remote-logs.js';
-import { withProgress } from '../../progress.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { timeOn } from './preparation.js';
-import type { Administered } from '../state/replicas.js';
-import type { Run } from '../run.js';
+import type { StoredLog } from '../../../kms/audit/log-pages.ts';
+import { parseRecord } from '../../../kms/audit/segment.ts';
+import { fetchPage } from '../../audit/remote-logs.ts';
+import { withProgress } from '../../progress.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { timeOn } from './preparation.ts';
+import type { Administered } from '../state/replicas.ts';
+import type { Run } from '../run.ts';
 
 /** Bytes at the end of an audit log that are searched for SVIDs. It is one page of Admin.ReadAuditLog. */
 const TAIL_BYTES = 256 * 1024;

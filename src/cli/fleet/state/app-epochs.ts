@@ -1,11 +1,11 @@
 // app-epochs.json has the app epochs and leak records that the commands have seen in force. The replicas know them too,
 // but a restored one has forgotten, and a lost one cannot be asked.
 import { isDeepStrictEqual } from 'node:util';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { hasAppEpochsFile, type KnownAppEpoch, recordsOf, saveAppEpochs } from '../../shared/fleet-folder/records.js';
-import { appEpochsInBackups } from '../backup/last-backup.js';
-import { savedRollbacks } from '../logs/saved-logs.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { hasAppEpochsFile, type KnownAppEpoch, recordsOf, saveAppEpochs } from '../../shared/fleet-folder/records.ts';
+import { appEpochsInBackups } from '../backup/last-backup.ts';
+import { savedRollbacks } from '../logs/saved-logs.ts';
 
 /** The app epoch and the leak record of an application in a policy. */
 interface InForce {

@@ -1,18 +1,18 @@
 // Finds out which applications have fetched keys. A replica knows only its own callers, so this joins the lists of all
 // replicas with the saved audit logs, which include those of retired machines.
-import { Admin, type ListApplicationsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { keyHistory } from '../../../kms/audit/log-history.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import type { Applications } from '../../../kms/rotation/application-report.js';
-import { type Caller, historyOf, type KeyHistory } from '../../../kms/rotation/key-history.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { logFolders } from '../folder/logs.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { logFolder } from '../../shared/fleet-folder/paths.js';
-import { SLOW_CALL_MS } from './main-port.js';
-import { type Administered, answersOnAdminPort, type Replica } from './replicas.js';
-import { retiredWithPartialCopy } from '../logs/saved-logs.js';
+import { Admin, type ListApplicationsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { keyHistory } from '../../../kms/audit/log-history.ts';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import type { Applications } from '../../../kms/rotation/application-report.ts';
+import { type Caller, historyOf, type KeyHistory } from '../../../kms/rotation/key-history.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { logFolders } from '../folder/logs.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { logFolder } from '../../shared/fleet-folder/paths.ts';
+import { SLOW_CALL_MS } from './main-port.ts';
+import { type Administered, answersOnAdminPort, type Replica } from './replicas.ts';
+import { retiredWithPartialCopy } from '../logs/saved-logs.ts';
 
 export interface FleetApplications {
   readonly history: KeyHistory;

@@ -1,18 +1,18 @@
 // Checks the fleet before a step. A fact is a group of findings, such as 'identity' or 'roots' (see finding.ts). A step
 // names the facts that it depends on, and is taken only if they hold, which means that `judge` has no finding about any
 // of them.
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
-import { about, type Fact, type Finding, PersonMustAct, REPEAT, Stopped } from '../finding.js';
-import { saveAsCurrentCa } from '../../shared/fleet-folder/roots.js';
-import { judge } from '../judge/judge.js';
-import { withoutEffectsOfPolicyFailure } from '../judge/effects.js';
-import { fileDifferences, replicasShowingPolicy, unknownMeasurements } from '../judge/policy.js';
-import { lookAt } from './look.js';
-import { observe, type Picture, readStore } from './picture.js';
-import { type Administered, answersOnAdminPort, serves } from './replicas.js';
-import { pollUntil, type Run } from '../run.js';
-import { saveAllLogs } from '../logs/saved-logs.js';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.ts';
+import { about, type Fact, type Finding, PersonMustAct, REPEAT, Stopped } from '../finding.ts';
+import { saveAsCurrentCa } from '../../shared/fleet-folder/roots.ts';
+import { judge } from '../judge/judge.ts';
+import { withoutEffectsOfPolicyFailure } from '../judge/effects.ts';
+import { fileDifferences, replicasShowingPolicy, unknownMeasurements } from '../judge/policy.ts';
+import { lookAt } from './look.ts';
+import { observe, type Picture, readStore } from './picture.ts';
+import { type Administered, answersOnAdminPort, serves } from './replicas.ts';
+import { pollUntil, type Run } from '../run.ts';
+import { saveAllLogs } from '../logs/saved-logs.ts';
 
 /**
  * A fleet works if these facts hold: each replica is the right machine, answers, has the right policy and roots, and is

@@ -1,10 +1,10 @@
 // Reads the evidence of a replica on the workstation, with the trust settings of the fleet's own KMSs.
-import { inspectEvidence } from '../../../attestation/verdict/inspect.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { trustOfFleet, verdictOptionsOf } from '../../shared/evidence/trust.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { inspectEvidence } from '../../../attestation/verdict/inspect.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { trustOfFleet, verdictOptionsOf } from '../../shared/evidence/trust.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
 
 /** Finds the device and the OS image in a KMS's evidence. @throws CommandError REFUSED */
 export async function deviceAndImageOf(

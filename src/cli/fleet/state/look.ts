@@ -1,32 +1,32 @@
 // Finds out the state of each machine. A machine counts as serving only with a certificate from a trusted root. A
 // machine is either described, which means that the commands wrote its files and computed its measurement, or adopted,
 // which means that it was made by hand.
-import { Admin, type RootEpochsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import type { GetMetaResponse } from '../../../../gen/dstack/kms/v1/kms_pb.js';
-import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { claimedDeviceId } from '../../../attestation/evidence/claimed-device-id.js';
-import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
-import { decodeAttestation } from '../../../attestation/wire/decode.js';
-import { checkKmsUsage } from '../../../client/kms-server-trust.js';
-import { attestationIn } from '../../../kms/keys/rpc-certificate.js';
-import { verifyP256 } from '../../../lib/crypto/p256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { DstackError, messageChain, orNull } from '../../../lib/errors/base.js';
-import { parseCertificate } from '../../../lib/x509/certificate.js';
-import { certificatePem } from '../../../lib/x509/pem.js';
-import { fetchList } from '../../audit/remote-logs.js';
-import { type AdminCall, createAdminCall, OtherReplica } from '../../shared/admin/admin-client.js';
-import { callOnboard, isServing } from '../../kms/onboard-client.js';
-import { tokenOf } from '../machines/admin-tokens.js';
-import { type Code, finding, Stopped, stoppedAt } from '../finding.js';
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { caFile } from '../../shared/fleet-folder/paths.js';
-import { noteFirstSafeEpoch, recordsOf } from '../../shared/fleet-folder/records.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { adoptAgainAdvice } from '../machines/machines.js';
-import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
-import { isReplacingRoot } from '../leak/open-leak.js';
+import { Admin, type RootEpochsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import type { GetMetaResponse } from '../../../../gen/dstack/kms/v1/kms_pb.ts';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { claimedDeviceId } from '../../../attestation/evidence/claimed-device-id.ts';
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.ts';
+import { decodeAttestation } from '../../../attestation/wire/decode.ts';
+import { checkKmsUsage } from '../../../client/kms-server-trust.ts';
+import { attestationIn } from '../../../kms/keys/rpc-certificate.ts';
+import { verifyP256 } from '../../../lib/crypto/p256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { DstackError, messageChain, orNull } from '../../../lib/errors/base.ts';
+import { parseCertificate } from '../../../lib/x509/certificate.ts';
+import { certificatePem } from '../../../lib/x509/pem.ts';
+import { fetchList } from '../../audit/remote-logs.ts';
+import { type AdminCall, createAdminCall, OtherReplica } from '../../shared/admin/admin-client.ts';
+import { callOnboard, isServing } from '../../kms/onboard-client.ts';
+import { tokenOf } from '../machines/admin-tokens.ts';
+import { type Code, finding, Stopped, stoppedAt } from '../finding.ts';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { caFile } from '../../shared/fleet-folder/paths.ts';
+import { noteFirstSafeEpoch, recordsOf } from '../../shared/fleet-folder/records.ts';
+import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
+import { adoptAgainAdvice } from '../machines/machines.ts';
+import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.ts';
+import { isReplacingRoot } from '../leak/open-leak.ts';
 import {
   type AdminPort,
   type ApplicationReport,
@@ -40,9 +40,9 @@ import {
   serves,
   type Serving,
   type ShownRevision,
-} from './replicas.js';
-import { refused, type Run } from '../run.js';
-import { rootOf, saveRootCa } from './trusted-roots.js';
+} from './replicas.ts';
+import { refused, type Run } from '../run.ts';
+import { rootOf, saveRootCa } from './trusted-roots.ts';
 
 /** After this long, the operator is told which replica is slow. */
 const NOTICE_MS = 8_000;

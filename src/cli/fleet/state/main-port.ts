@@ -1,14 +1,14 @@
 // Public requests to a machine whose root is not known yet. The caller judges its certificate.
-import { type GetMetaResponse, KMS } from '../../../../gen/dstack/kms/v1/kms_pb.js';
-import { raTlsConnect } from '../../../client/ra-tls-connect.js';
-import { readPrpcResponse } from '../../../http/client/prpc-response.js';
-import { defaultRoute } from '../../../http/client/route.js';
-import { requestOver, type UnpooledResponse } from '../../../http/client/unpooled.js';
-import { equalBytes } from '../../../lib/encoding/bytes.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { decodeResponse } from '../../shared/admin/prpc-messages.js';
-import { hostOf, portOf } from '../../shared/fleet-file/fleet-schema.js';
-import { refused } from '../run.js';
+import { type GetMetaResponse, KMS } from '../../../../gen/dstack/kms/v1/kms_pb.ts';
+import { raTlsConnect } from '../../../client/ra-tls-connect.ts';
+import { readPrpcResponse } from '../../../http/client/prpc-response.ts';
+import { defaultRoute } from '../../../http/client/route.ts';
+import { requestOver, type UnpooledResponse } from '../../../http/client/unpooled.ts';
+import { equalBytes } from '../../../lib/encoding/bytes.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { decodeResponse } from '../../shared/admin/prpc-messages.ts';
+import { hostOf, portOf } from '../../shared/fleet-file/fleet-schema.ts';
+import { refused } from '../run.ts';
 
 /** Milliseconds. */
 const CONNECT_MS = 5_000;

@@ -1,34 +1,34 @@
 // Gathers a picture of the fleet: what the replicas show, and what this workstation has verified. judge/judge.ts turns a
 // picture into findings.
-import { storedLogs } from '../../../kms/audit/log-pages.js';
-import { isMadeFrom } from '../../../kms/policy/file/lineage.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import type { Revision } from '../../../kms/authorization/revision.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { NoPolicyYet } from '../../policy/document.js';
-import { loadPolicy } from '../../policy/edit.js';
-import { type RolledBackApp, rolledBackApps } from './app-epochs.js';
-import { type FleetApplications, gatherApplications } from './applications.js';
-import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import { logFolder } from '../../shared/fleet-folder/paths.js';
-import { type Leak, type OpenAppLeak, recordsOf } from '../../shared/fleet-folder/records.js';
-import { newestServed, type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { storedLogs } from '../../../kms/audit/log-pages.ts';
+import { isMadeFrom } from '../../../kms/policy/file/lineage.ts';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import type { Revision } from '../../../kms/authorization/revision.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { NoPolicyYet } from '../../policy/document.ts';
+import { loadPolicy } from '../../policy/edit.ts';
+import { type RolledBackApp, rolledBackApps } from './app-epochs.ts';
+import { type FleetApplications, gatherApplications } from './applications.ts';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import { logFolder } from '../../shared/fleet-folder/paths.ts';
+import { type Leak, type OpenAppLeak, recordsOf } from '../../shared/fleet-folder/records.ts';
+import { newestServed, type Root, trustedRoots } from '../../shared/fleet-folder/roots.ts';
 import {
   damagedBackups,
   machinesInLastBackup,
   type PolicyChange,
   rootsInLastBackup,
   sinceLastBackup,
-} from '../backup/last-backup.js';
-import { lookAt } from './look.js';
-import { outdatedMachines, unpinnedProviderWarning } from '../machines/machines.js';
-import { type NewerCopy, newerCopyOf } from '../policy/newer-copy.js';
-import { movedApps } from '../rotation/preparation.js';
-import { answersOnAdminPort, type Replica, serves } from './replicas.js';
-import { type ReturnedValues, returnedValues } from '../machines/returned-values.js';
-import type { Run } from '../run.js';
-import { lacksLastSavedRecord } from '../logs/saved-logs.js';
+} from '../backup/last-backup.ts';
+import { lookAt } from './look.ts';
+import { outdatedMachines, unpinnedProviderWarning } from '../machines/machines.ts';
+import { type NewerCopy, newerCopyOf } from '../policy/newer-copy.ts';
+import { movedApps } from '../rotation/preparation.ts';
+import { answersOnAdminPort, type Replica, serves } from './replicas.ts';
+import { type ReturnedValues, returnedValues } from '../machines/returned-values.ts';
+import type { Run } from '../run.ts';
+import { lacksLastSavedRecord } from '../logs/saved-logs.ts';
 
 /** The policy file or the database that fleet.toml names. */
 export interface Store {

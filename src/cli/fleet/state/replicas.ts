@@ -1,15 +1,15 @@
 // The states in which the commands can find a machine, and simple questions about them. look.ts finds the state out.
-import type { GetStatusResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import type { Revision } from '../../../kms/authorization/revision.js';
-import type { RemoteLogs } from '../../audit/remote-logs.js';
-import type { AdminCall } from '../../shared/admin/admin-client.js';
-import type { Code } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { portOf } from '../../shared/fleet-file/fleet-schema.js';
-import { type Machine, readMachines } from '../folder/machines.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import { measurementsOf } from '../machines/machines.js';
-import type { MainAnswer } from './main-port.js';
+import type { GetStatusResponse } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import type { Revision } from '../../../kms/authorization/revision.ts';
+import type { RemoteLogs } from '../../audit/remote-logs.ts';
+import type { AdminCall } from '../../shared/admin/admin-client.ts';
+import type { Code } from '../finding.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { portOf } from '../../shared/fleet-file/fleet-schema.ts';
+import { type Machine, readMachines } from '../folder/machines.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import type { MainAnswer } from './main-port.ts';
 
 const REGISTERED = new Set(['retired', 'current', 'registered']);
 

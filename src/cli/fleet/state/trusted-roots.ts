@@ -1,17 +1,17 @@
 // Decides which roots a fleet's folder trusts.
-import { onlyRoot } from '../../../client/kms-server-trust.js';
-import { KMS } from '../../../../gen/dstack/kms/v1/kms_pb.js';
-import { openPinnedKms } from '../../../client/pinned-kms.js';
-import { readRootPin } from '../../../client/root-pin.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readNamed } from '../../run-command.js';
-import { endTokensBefore } from '../machines/admin-tokens.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import type { Machine } from '../folder/machines.js';
-import { readNamedFile } from '../../shared/fleet-folder/named-files.js';
-import { rootFile } from '../../shared/fleet-folder/paths.js';
+import { onlyRoot } from '../../../client/kms-server-trust.ts';
+import { KMS } from '../../../../gen/dstack/kms/v1/kms_pb.ts';
+import { openPinnedKms } from '../../../client/pinned-kms.ts';
+import { readRootPin } from '../../../client/root-pin.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readNamed } from '../../run-command.ts';
+import { endTokensBefore } from '../machines/admin-tokens.ts';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import type { Machine } from '../folder/machines.ts';
+import { readNamedFile } from '../../shared/fleet-folder/named-files.ts';
+import { rootFile } from '../../shared/fleet-folder/paths.ts';
 import {
   hasRootCa,
   newestServed,
@@ -20,11 +20,11 @@ import {
   saveRoot,
   saveServedCa,
   trustedRoots,
-} from '../../shared/fleet-folder/roots.js';
-import { measurementsOf } from '../machines/machines.js';
-import { refused, type Run } from '../run.js';
-import { trustOfFleet } from '../../shared/evidence/trust.js';
-import { verifyRoot } from '../../shared/evidence/verify-root.js';
+} from '../../shared/fleet-folder/roots.ts';
+import { measurementsOf } from '../machines/machines.ts';
+import { refused, type Run } from '../run.ts';
+import { trustOfFleet } from '../../shared/evidence/trust.ts';
+import { verifyRoot } from '../../shared/evidence/verify-root.ts';
 
 const MAX_ROOTS = 1000;
 

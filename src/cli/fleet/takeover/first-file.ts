@@ -2,17 +2,17 @@
 // files, and the operator adds what they lack. settings.sh is a program with API keys, and so is neither run nor read.
 import { stringify as toToml } from 'smol-toml';
 import { z } from 'zod';
-import { valueAt } from '../../../lib/config/merge.js';
-import { readToml } from '../../../lib/config/toml.js';
-import { readFleetDocument } from '../../shared/fleet-file/fleet-file.js';
-import { locateFleetFile, namedFileExists } from '../../shared/fleet-folder/named-files.js';
-import { APPLY, type Finding, finding, stoppedAt } from '../finding.js';
-import { createFleetFile, GuideFolder } from '../folder/guide-folder.js';
-import { refused, type Run } from '../run.js';
-import { appTables } from './old-apps.js';
-import { hasServed, machineNames, readOldMachine, wasRemoved } from './old-machines.js';
-import { readOldRoots } from './old-roots.js';
-import { fleetSettingsOf, settingsText } from './old-settings.js';
+import { valueAt } from '../../../lib/config/merge.ts';
+import { readToml } from '../../../lib/config/toml.ts';
+import { readFleetDocument } from '../../shared/fleet-file/fleet-file.ts';
+import { locateFleetFile, namedFileExists } from '../../shared/fleet-folder/named-files.ts';
+import { APPLY, type Finding, finding, stoppedAt } from '../finding.ts';
+import { createFleetFile, GuideFolder } from '../folder/guide-folder.ts';
+import { refused, type Run } from '../run.ts';
+import { appTables } from './old-apps.ts';
+import { hasServed, machineNames, readOldMachine, wasRemoved } from './old-machines.ts';
+import { readOldRoots } from './old-roots.ts';
+import { fleetSettingsOf, settingsText } from './old-settings.ts';
 
 const HEADER =
   '# Written by dstack fleet apply from kms.toml, which no longer counts. See docs/reference/fleet-file.md.\n';

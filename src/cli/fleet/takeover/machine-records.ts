@@ -1,23 +1,23 @@
 // Verifies the machines of the guide again, and gives each the record of a machine of an earlier release.
 import { randomBytes } from 'node:crypto';
-import { valueAt } from '../../../lib/config/merge.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { trustOfFleet } from '../../shared/evidence/trust.js';
-import { verifyGcpMachine } from '../../shared/evidence/verify-machine.js';
-import { withGcpSettings } from '../../shared/fleet-file/cloud-file.js';
-import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/entries.js';
-import { recordsOf, saveToken, tokenHashOf } from '../../shared/fleet-folder/records.js';
-import { APP_COMPOSE } from '../../shared/project/project.js';
-import type { GuideFolder } from '../folder/guide-folder.js';
-import { createMachineFolder, readMachines } from '../folder/machines.js';
-import type { evidenceOf } from '../machines/gcp/identity.js';
-import { Project } from '../machines/gcp/project.js';
-import { inputsOf } from '../machines/machines.js';
-import { refused, type Run } from '../run.js';
-import { hasServed, machineNames, type OldMachine, readOldMachine, savedHash } from './old-machines.js';
+import { valueAt } from '../../../lib/config/merge.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { parseIfJson } from '../../../lib/encoding/json-limits.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { trustOfFleet } from '../../shared/evidence/trust.ts';
+import { verifyGcpMachine } from '../../shared/evidence/verify-machine.ts';
+import { withGcpSettings } from '../../shared/fleet-file/cloud-file.ts';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/entries.ts';
+import { recordsOf, saveToken, tokenHashOf } from '../../shared/fleet-folder/records.ts';
+import { APP_COMPOSE } from '../../shared/project/project.ts';
+import type { GuideFolder } from '../folder/guide-folder.ts';
+import { createMachineFolder, readMachines } from '../folder/machines.ts';
+import type { evidenceOf } from '../machines/gcp/identity.ts';
+import { Project } from '../machines/gcp/project.ts';
+import { inputsOf } from '../machines/machines.ts';
+import { refused, type Run } from '../run.ts';
+import { hasServed, machineNames, type OldMachine, readOldMachine, savedHash } from './old-machines.ts';
 
 interface Identity {
   readonly measurement: string;

@@ -1,13 +1,13 @@
 // Reads the folder that `describe_kms` has made for a machine, and the files that later steps have added.
 import { z } from 'zod';
-import { isTable, valueAt } from '../../../lib/config/merge.js';
-import { readToml } from '../../../lib/config/toml.js';
-import { hexText } from '../../../lib/config/values.js';
-import { composeInside } from '../../shared/compose/docker-compose.js';
-import { zoneValue } from '../../shared/fleet-file/cloud-schema.js';
-import type { Settings } from '../../shared/fleet-file/machine-settings.js';
-import type { GuideFolder } from '../folder/guide-folder.js';
-import { fleetSettingsOf, without } from './old-settings.js';
+import { isTable, valueAt } from '../../../lib/config/merge.ts';
+import { readToml } from '../../../lib/config/toml.ts';
+import { hexText } from '../../../lib/config/values.ts';
+import { composeInside } from '../../shared/compose/docker-compose.ts';
+import { zoneValue } from '../../shared/fleet-file/cloud-schema.ts';
+import type { Settings } from '../../shared/fleet-file/machine-settings.ts';
+import type { GuideFolder } from '../folder/guide-folder.ts';
+import { fleetSettingsOf, without } from './old-settings.ts';
 
 /** The part of a machine that comes from its deployed files, and not from the templates beside them. */
 export interface OldMachine {

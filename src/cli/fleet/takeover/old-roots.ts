@@ -1,14 +1,14 @@
 // Reads the files root-<epoch>.json, and refuses a folder in which a root is still on its way.
 import { X509Certificate } from 'node:crypto';
 import { z } from 'zod';
-import { readRootPin } from '../../../client/root-pin.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import type { CommandError } from '../../../lib/errors/command-error.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import type { Root } from '../../shared/fleet-folder/roots.js';
-import type { GuideFolder } from '../folder/guide-folder.js';
-import { refused } from '../run.js';
-import { hasServed, machineNames } from './old-machines.js';
+import { readRootPin } from '../../../client/root-pin.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import type { CommandError } from '../../../lib/errors/command-error.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import type { Root } from '../../shared/fleet-folder/roots.ts';
+import type { GuideFolder } from '../folder/guide-folder.ts';
+import { refused } from '../run.ts';
+import { hasServed, machineNames } from './old-machines.ts';
 
 export interface OldRoots {
   /** By epoch. The last one is the current root. */

@@ -1,9 +1,9 @@
 // Turns a kms.toml of dstack-node 0.7 into the table `[settings]` of fleet.toml.
 import { stringify as toToml } from 'smol-toml';
-import { isTable } from '../../../lib/config/merge.js';
-import { readToml } from '../../../lib/config/toml.js';
-import { OWN_KEYS, type Settings } from '../../shared/fleet-file/machine-settings.js';
-import { migrate } from '../../shared/fleet-file/migration.js';
+import { isTable } from '../../../lib/config/merge.ts';
+import { readToml } from '../../../lib/config/toml.ts';
+import { OWN_KEYS, type Settings } from '../../shared/fleet-file/machine-settings.ts';
+import { migrate } from '../../shared/fleet-file/migration.ts';
 
 /** @returns the settings, and a sentence for each one that has a new form */
 export function fleetSettingsOf(kmsToml: Settings): { settings: Settings; changes: readonly string[] } {

@@ -1,27 +1,27 @@
 // The second half of the takeover. It verifies everything, and then writes the records of a fleet beside the old files.
 // Each write can be repeated, and roots/0.json comes last, so a killed command leaves the takeover due.
-import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
-import { readRootPin } from '../../../client/root-pin.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { accountOf, delayOf } from '../../chain/accounts.js';
-import { withPlan } from '../../chain/newest-plan.js';
-import { readNamed } from '../../run-command.js';
-import { trustOfFleet } from '../../shared/evidence/trust.js';
-import { verifyRoot } from '../../shared/evidence/verify-root.js';
-import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { readNamedFile, rewriteFleetFile } from '../../shared/fleet-folder/named-files.js';
-import { type Root, saveRoot, saveServedCa } from '../../shared/fleet-folder/roots.js';
-import { GuideFolder } from '../folder/guide-folder.js';
-import { evidenceOf } from '../machines/gcp/identity.js';
-import { readPolicy } from '../policy/change-policy.js';
-import { durationInWords } from '../policy/change.js';
-import type { PolicyView } from '../policy/policy.js';
-import { refused, type Run } from '../run.js';
-import { recordMachines, type Verified, verifyMachines } from './machine-records.js';
-import { copyEnclaveFiles, recordVersions } from './old-apps.js';
-import { machineNames, savedHash } from './old-machines.js';
-import { oldRootFile, pendingRoot, readOldRoots } from './old-roots.js';
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.ts';
+import { readRootPin } from '../../../client/root-pin.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { accountOf, delayOf } from '../../chain/accounts.ts';
+import { withPlan } from '../../chain/newest-plan.ts';
+import { readNamed } from '../../run-command.ts';
+import { trustOfFleet } from '../../shared/evidence/trust.ts';
+import { verifyRoot } from '../../shared/evidence/verify-root.ts';
+import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.ts';
+import { readNamedFile, rewriteFleetFile } from '../../shared/fleet-folder/named-files.ts';
+import { type Root, saveRoot, saveServedCa } from '../../shared/fleet-folder/roots.ts';
+import { GuideFolder } from '../folder/guide-folder.ts';
+import { evidenceOf } from '../machines/gcp/identity.ts';
+import { readPolicy } from '../policy/change-policy.ts';
+import { durationInWords } from '../policy/change.ts';
+import type { PolicyView } from '../policy/policy.ts';
+import { refused, type Run } from '../run.ts';
+import { recordMachines, type Verified, verifyMachines } from './machine-records.ts';
+import { copyEnclaveFiles, recordVersions } from './old-apps.ts';
+import { machineNames, savedHash } from './old-machines.ts';
+import { oldRootFile, pendingRoot, readOldRoots } from './old-roots.ts';
 
 /**
  * Does nothing in any other folder than one of the guide. Returns the run with fleet.toml as it is afterwards.

@@ -1,19 +1,19 @@
 import { randomBytes } from 'node:crypto';
-import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
-import { inspectEvidence, type InspectOptions } from '../../../attestation/verdict/inspect.js';
-import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
-import { CHALLENGE_BYTES, restoreReportData } from '../../../kms/backup/share-transport.js';
-import { type CommandIo, readInput } from '../../command-io.js';
-import { type OnlineOptions, placesOf } from '../../shared-options.js';
-import { isUndecided } from '../../../attestation/verdict/summary.js';
-import { type SnpCommandOptions, snpOptionsOf } from '../../verify/sev-snp.js';
-import { sourcesOf } from '../../collateral/sources.js';
-import { callOnboard } from '../onboard-client.js';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.ts';
+import { inspectEvidence, type InspectOptions } from '../../../attestation/verdict/inspect.ts';
+import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { VerifyInputError } from '../../../lib/errors/verify-input-error.ts';
+import { CHALLENGE_BYTES, restoreReportData } from '../../../kms/backup/share-transport.ts';
+import { type CommandIo, readInput } from '../../command-io.ts';
+import { type OnlineOptions, placesOf } from '../../shared-options.ts';
+import { isUndecided } from '../../../attestation/verdict/summary.ts';
+import { type SnpCommandOptions, snpOptionsOf } from '../../verify/sev-snp.ts';
+import { sourcesOf } from '../../collateral/sources.ts';
+import { callOnboard } from '../onboard-client.ts';
 
 /** What a holder demands of the KMS that gets their share. */
 export interface TrustOptions extends OnlineOptions, SnpCommandOptions {

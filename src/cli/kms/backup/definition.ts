@@ -1,19 +1,19 @@
 import { Command, Option } from 'commander';
-import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
-import { readGcpProject } from '../../../attestation/platform-rules.js';
-import { readEnum } from '../../../lib/encoding/enum.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
-import { readExpectedRoot } from '../../../kms/config/expected-root.js';
-import type { CommandIo } from '../../command-io.js';
-import type { CommandResult } from '../../command-result.js';
-import { addPlaceOptions } from '../../shared-options.js';
-import { hexArgument, once, optionValue } from '../../option-values.js';
-import { printOnTerminal, terminalIo } from '../../terminal-io.js';
-import { adminCommand, administer } from '../admin-definition.js';
-import type { RestoreOptions } from './restore.js';
-import type { VerifyBackupOptions } from './verify.js';
+import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.ts';
+import { readGcpProject } from '../../../attestation/platform-rules.ts';
+import { readEnum } from '../../../lib/encoding/enum.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { VerifyInputError } from '../../../lib/errors/verify-input-error.ts';
+import { readExpectedRoot } from '../../../kms/config/expected-root.ts';
+import type { CommandIo } from '../../command-io.ts';
+import type { CommandResult } from '../../command-result.ts';
+import { addPlaceOptions } from '../../shared-options.ts';
+import { hexArgument, once, optionValue } from '../../option-values.ts';
+import { printOnTerminal, terminalIo } from '../../terminal-io.ts';
+import { adminCommand, administer } from '../admin-definition.ts';
+import type { RestoreOptions } from './restore.ts';
+import type { VerifyBackupOptions } from './verify.ts';
 
 const IDENTITY = 'your age secret key, as age-keygen writes it; - for standard input';
 
@@ -23,7 +23,7 @@ export function backupCommand(): Command {
     .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.')
     .action((options: { output: string; config?: string; admin?: string; json: boolean }) =>
       administer(options, async (call) => {
-        const { configuredHolders, saveBackup } = await import('./save.js');
+        const { configuredHolders, saveBackup } = await import('./save.ts');
         const { output, config, admin } = options;
         return saveBackup(call, output, config === undefined || admin !== undefined ? null : configuredHolders(config));
       }),
@@ -39,7 +39,7 @@ export function verifyBackupCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 intact, 1 damaged, of another root or not for your key, 2 used wrongly.')
     .action((file: string, options: VerifyBackupOptions & { json: boolean }) =>
-      run(options.json, async (io) => (await import('./verify.js')).verifyBackupFile(file, options, io)),
+      run(options.json, async (io) => (await import('./verify.ts')).verifyBackupFile(file, options, io)),
     );
 }
 
@@ -75,7 +75,7 @@ export function restoreCommand(): Command {
       '\nExit status: 0 restored, 1 refused or more shares are needed, 2 used wrongly, 3 a service does not answer.',
     )
     .action((address: string, options: RestoreOptions & { json: boolean }) =>
-      run(options.json, async (io) => (await import('./restore.js')).restoreKms(address, options, io)),
+      run(options.json, async (io) => (await import('./restore.ts')).restoreKms(address, options, io)),
     );
 }
 

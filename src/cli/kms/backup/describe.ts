@@ -1,8 +1,8 @@
-import type { Backup } from '../../../kms/backup/backup-file.js';
-import { readState } from '../../../kms/backup/backup-state.js';
-import { backupId } from '../../../kms/backup/signatures.js';
-import type { CommandResult } from '../../command-result.js';
-import { table } from '../../table.js';
+import type { Backup } from '../../../kms/backup/backup-file.ts';
+import { readState } from '../../../kms/backup/backup-state.ts';
+import { backupId } from '../../../kms/backup/signatures.ts';
+import type { CommandResult } from '../../command-result.ts';
+import { table } from '../../table.ts';
 
 /** @param more further members of the JSON result */
 export function describeBackup(headline: string, backup: Backup, more: object): CommandResult {

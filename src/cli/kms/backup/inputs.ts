@@ -1,14 +1,14 @@
-import { allowChecksWithoutBinding } from '../../../lib/crypto/secp256k1-choice.js';
-import { decodeText } from '../../../lib/encoding/text.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readOrThrow } from '../../../lib/errors/format-error.js';
-import { ageDecrypt, type AgeKey, readAgeKey } from '../../../kms/backup/age.js';
-import { type Backup, readBackup } from '../../../kms/backup/backup-file.js';
-import { readState } from '../../../kms/backup/backup-state.js';
-import { holderOfShare, namesBackup } from '../../../kms/backup/seal.js';
-import { verifyBackup } from '../../../kms/backup/signatures.js';
-import { loadNative } from '../../../native/loader.js';
-import { type CommandIo, readInput } from '../../command-io.js';
+import { allowChecksWithoutBinding } from '../../../lib/crypto/secp256k1-choice.ts';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readOrThrow } from '../../../lib/errors/format-error.ts';
+import { ageDecrypt, type AgeKey, readAgeKey } from '../../../kms/backup/age.ts';
+import { type Backup, readBackup } from '../../../kms/backup/backup-file.ts';
+import { readState } from '../../../kms/backup/backup-state.ts';
+import { holderOfShare, namesBackup } from '../../../kms/backup/seal.ts';
+import { verifyBackup } from '../../../kms/backup/signatures.ts';
+import { loadNative } from '../../../native/loader.ts';
+import { type CommandIo, readInput } from '../../command-io.ts';
 
 const MAX_IDENTITY_BYTES = 64 * 1024;
 

@@ -1,13 +1,13 @@
-import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { printable } from '../../../lib/encoding/printable.js';
-import { writeBackup } from '../../../kms/backup/backup-file.js';
-import { encryptShare } from '../../../kms/backup/share-transport.js';
-import { type CommandIo, readInput } from '../../command-io.js';
-import type { CommandResult } from '../../command-result.js';
-import { callOnboard, kmsUrl } from '../onboard-client.js';
-import { withFields } from '../../shared/admin/prpc-messages.js';
-import { attestedRecipient, type TrustOptions } from './attested-recipient.js';
-import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { printable } from '../../../lib/encoding/printable.ts';
+import { writeBackup } from '../../../kms/backup/backup-file.ts';
+import { encryptShare } from '../../../kms/backup/share-transport.ts';
+import { type CommandIo, readInput } from '../../command-io.ts';
+import type { CommandResult } from '../../command-result.ts';
+import { callOnboard, kmsUrl } from '../onboard-client.ts';
+import { withFields } from '../../shared/admin/prpc-messages.ts';
+import { attestedRecipient, type TrustOptions } from './attested-recipient.ts';
+import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.ts';
 
 export interface RestoreOptions extends TrustOptions {
   readonly backup: string;

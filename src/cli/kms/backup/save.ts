@@ -1,20 +1,20 @@
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { diagnosticsIn } from '../../../lib/errors/diagnostic.js';
-import { DurableFiles } from '../../../lib/files/durable-files.js';
-import type { BackupPolicy } from '../../../kms/backup/holders.js';
-import { hasHolders } from '../../../kms/backup/stored-backups.js';
-import { backupTable } from '../../../kms/config/backup-config.js';
-import { readKmsConfig } from '../../../kms/config/kms-config.js';
-import { valueAt } from '../../../lib/config/merge.js';
-import type { CommandResult } from '../../command-result.js';
-import type { AdminCall } from '../../shared/admin/admin-client.js';
-import { describeBackup } from './describe.js';
-import { regularFile } from '../../replace-file.js';
-import { intactBackup } from './inputs.js';
+import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { diagnosticsIn } from '../../../lib/errors/diagnostic.ts';
+import { DurableFiles } from '../../../lib/files/durable-files.ts';
+import type { BackupPolicy } from '../../../kms/backup/holders.ts';
+import { hasHolders } from '../../../kms/backup/stored-backups.ts';
+import { backupTable } from '../../../kms/config/backup-config.ts';
+import { readKmsConfig } from '../../../kms/config/kms-config.ts';
+import { valueAt } from '../../../lib/config/merge.ts';
+import type { CommandResult } from '../../command-result.ts';
+import type { AdminCall } from '../../shared/admin/admin-client.ts';
+import { describeBackup } from './describe.ts';
+import { regularFile } from '../../replace-file.ts';
+import { intactBackup } from './inputs.ts';
 
 /**
  * `dstack kms backup`. A backup without problems is confirmed to the KMS as stored.

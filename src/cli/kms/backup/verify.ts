@@ -1,9 +1,9 @@
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { type CommandIo, readInput } from '../../command-io.js';
-import type { CommandResult } from '../../command-result.js';
-import { describeBackup } from './describe.js';
-import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
-import { PARTIAL_RECORD, readState } from '../../../kms/backup/backup-state.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { type CommandIo, readInput } from '../../command-io.ts';
+import type { CommandResult } from '../../command-result.ts';
+import { describeBackup } from './describe.ts';
+import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.ts';
+import { PARTIAL_RECORD, readState } from '../../../kms/backup/backup-state.ts';
 
 export interface VerifyBackupOptions {
   /** Lower-case hex. */

@@ -1,19 +1,19 @@
-import type { CertificateFetcher } from '../../../attestation/certificate-fetcher.js';
-import { SNP_PRODUCTS, type SnpProduct } from '../../../attestation/sev-snp/product.js';
-import { HttpClient } from '../../../http/client/client.js';
-import { addressOf, UnwantedStatus } from '../../../http/client/failures.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { WITHOUT_AMD_LIST } from '../../../kms/status/checks.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CollateralError } from '../../../lib/errors/collateral-error.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { parseCertificate } from '../../../lib/x509/certificate.js';
-import { CertificateCache } from '../../../verifier/collateral/certificate-cache.js';
-import { CollateralFile } from '../../../verifier/collateral/collateral-file.js';
-import { trustRoots } from '../../../verifier/config/trust.js';
-import { judgePublished } from '../../collateral/published.js';
-import { cachedSources } from './cache.js';
-import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
+import type { CertificateFetcher } from '../../../attestation/certificate-fetcher.ts';
+import { SNP_PRODUCTS, type SnpProduct } from '../../../attestation/sev-snp/product.ts';
+import { HttpClient } from '../../../http/client/client.ts';
+import { addressOf, UnwantedStatus } from '../../../http/client/failures.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { WITHOUT_AMD_LIST } from '../../../kms/status/checks.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CollateralError } from '../../../lib/errors/collateral-error.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { parseCertificate } from '../../../lib/x509/certificate.ts';
+import { CertificateCache } from '../../../verifier/collateral/certificate-cache.ts';
+import { CollateralFile } from '../../../verifier/collateral/collateral-file.ts';
+import { trustRoots } from '../../../verifier/config/trust.ts';
+import { judgePublished } from '../../collateral/published.ts';
+import { cachedSources } from './cache.ts';
+import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.ts';
 
 /** The revocation list of one product line. */
 interface Lookup {

@@ -1,11 +1,11 @@
-import { auditDirectory } from '../../../kms/audit/directory.js';
-import { logDirectory, loggedEpochs } from '../../../kms/audit/epoch-logs.js';
-import { SegmentFiles } from '../../../kms/audit/segment-files.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { auditProblem } from '../../../kms/status/checks.js';
-import { lockIfPossible } from '../../../kms/store/open-key-store.js';
-import { askPolicy } from './policy.js';
-import { type Outcome, outcomeOf, type Trial, trial } from './trial.js';
+import { auditDirectory } from '../../../kms/audit/directory.ts';
+import { logDirectory, loggedEpochs } from '../../../kms/audit/epoch-logs.ts';
+import { SegmentFiles } from '../../../kms/audit/segment-files.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { auditProblem } from '../../../kms/status/checks.ts';
+import { lockIfPossible } from '../../../kms/store/open-key-store.ts';
+import { askPolicy } from './policy.ts';
+import { type Outcome, outcomeOf, type Trial, trial } from './trial.ts';
 
 /** Runs the readiness check of the audit log on what can be seen without writing. */
 export function tryAudit(config: KmsConfig): Promise<Trial> {

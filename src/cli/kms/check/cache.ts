@@ -1,10 +1,10 @@
 import { access } from 'node:fs/promises';
-import { limitExit } from '../../../daemon/limit-exit.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { DiskTurns } from '../../../lib/files/disk-turns.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { trustRoots } from '../../../verifier/config/trust.js';
-import { type DirectorySources, directorySources } from '../../collateral/directory-sources.js';
+import { limitExit } from '../../../daemon/limit-exit.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { DiskTurns } from '../../../lib/files/disk-turns.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { trustRoots } from '../../../verifier/config/trust.ts';
+import { type DirectorySources, directorySources } from '../../collateral/directory-sources.ts';
 
 /** Milliseconds in which the report reaches its reader. */
 const OUTPUT_MS = 1_000;

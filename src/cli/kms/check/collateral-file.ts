@@ -1,19 +1,19 @@
-import { isOfKeyService } from '../../../attestation/certificate-fetcher.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { readConfiguredText } from '../../../lib/config/load-file.js';
-import { trustRoots } from '../../../verifier/config/trust.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { type Ending, stateOf } from '../../../lib/x509/ending.js';
-import { endingsIn, intelEnding } from '../../../verifier/collateral/published-endings.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
-import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
-import { contentsOfText } from '../../collateral/contents.js';
-import { dateText } from '../../collateral/describe.js';
-import { judgePublished } from '../../collateral/published.js';
-import { parseCertificate } from '../../../lib/x509/certificate.js';
-import { CLOCK_TOLERANCE, VerificationClock } from '../../../verifier/collateral/verification-clock.js';
-import { fault, type Outcome } from './trial.js';
+import { isOfKeyService } from '../../../attestation/certificate-fetcher.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { readConfiguredText } from '../../../lib/config/load-file.ts';
+import { trustRoots } from '../../../verifier/config/trust.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { type Ending, stateOf } from '../../../lib/x509/ending.ts';
+import { endingsIn, intelEnding } from '../../../verifier/collateral/published-endings.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.ts';
+import { acceptanceOf } from '../../../verifier/collateral/collateral-source.ts';
+import { contentsOfText } from '../../collateral/contents.ts';
+import { dateText } from '../../collateral/describe.ts';
+import { judgePublished } from '../../collateral/published.ts';
+import { parseCertificate } from '../../../lib/x509/certificate.ts';
+import { CLOCK_TOLERANCE, VerificationClock } from '../../../verifier/collateral/verification-clock.ts';
+import { fault, type Outcome } from './trial.ts';
 
 /** One set of Intel's, or one certificate or list of another vendor. */
 type Part = { readonly vendor: 'Intel' | 'AMD' | 'Google' } & (

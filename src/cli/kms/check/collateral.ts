@@ -1,24 +1,24 @@
-import { checkPckCrl } from '../../../attestation/dcap/accept-collateral.js';
-import { COMMON_TARGETS, DEFAULT_PCCS_URL, requestCommonParts } from '../../../attestation/dcap/ask-pccs.js';
-import { checkQeIdentity } from '../../../attestation/dcap/checked-collateral.js';
-import { pccsBase } from '../../../attestation/dcap/pccs-answers.js';
-import { parseQeIdentity } from '../../../attestation/dcap/qe-identity.js';
-import { checkAnchor } from '../../../attestation/dcap/trust-anchor.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { trustRoots } from '../../../verifier/config/trust.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CollateralError } from '../../../lib/errors/collateral-error.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
-import { pccsGetter } from '../../../verifier/collateral/pccs-endpoint.js';
-import { HttpClient } from '../../../http/client/client.js';
-import { addressOf } from '../../../http/client/failures.js';
-import { contentsOfDirectory } from '../../collateral/contents.js';
-import { VerificationClock } from '../../../verifier/collateral/verification-clock.js';
-import { cachedSources, cacheExists } from './cache.js';
-import { judgeFile, wrongClock } from './collateral-file.js';
-import type { OwnMachine } from './evidence.js';
-import { fault, type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
+import { checkPckCrl } from '../../../attestation/dcap/accept-collateral.ts';
+import { COMMON_TARGETS, DEFAULT_PCCS_URL, requestCommonParts } from '../../../attestation/dcap/ask-pccs.ts';
+import { checkQeIdentity } from '../../../attestation/dcap/checked-collateral.ts';
+import { pccsBase } from '../../../attestation/dcap/pccs-answers.ts';
+import { parseQeIdentity } from '../../../attestation/dcap/qe-identity.ts';
+import { checkAnchor } from '../../../attestation/dcap/trust-anchor.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { trustRoots } from '../../../verifier/config/trust.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CollateralError } from '../../../lib/errors/collateral-error.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { acceptanceOf } from '../../../verifier/collateral/collateral-source.ts';
+import { pccsGetter } from '../../../verifier/collateral/pccs-endpoint.ts';
+import { HttpClient } from '../../../http/client/client.ts';
+import { addressOf } from '../../../http/client/failures.ts';
+import { contentsOfDirectory } from '../../collateral/contents.ts';
+import { VerificationClock } from '../../../verifier/collateral/verification-clock.ts';
+import { cachedSources, cacheExists } from './cache.ts';
+import { judgeFile, wrongClock } from './collateral-file.ts';
+import type { OwnMachine } from './evidence.ts';
+import { fault, type Outcome, PATIENCE_MS, type Trial, trial } from './trial.ts';
 
 /** Tries to get Intel's collateral from each PCCS, or from the collateral file if one is set. */
 export function tryCollateral(config: KmsConfig, own?: Pick<OwnMachine, 'made'>): readonly Promise<Trial>[] {

@@ -1,7 +1,7 @@
-import { HttpClient } from '../../../http/client/client.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
+import { HttpClient } from '../../../http/client/client.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.ts';
 
 const MAX_ANSWER = 1024 * 1024;
 

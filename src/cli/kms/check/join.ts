@@ -1,12 +1,12 @@
-import type { FieldName, GetMetaResponse } from '../../../client/messages.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { isChainHash } from '../../../kms/config/expected-root.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
-import { askMeta } from './replicas.js';
-import { type Trial, trial } from './trial.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { hasStoredKeys } from './key-directory.js';
+import type { FieldName, GetMetaResponse } from '../../../client/messages.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { isChainHash } from '../../../kms/config/expected-root.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { parseBoundedJson } from '../../../lib/encoding/json-limits.ts';
+import { askMeta } from './replicas.ts';
+import { type Trial, trial } from './trial.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { hasStoredKeys } from './key-directory.ts';
 
 /** Whether the KMSs that the keys come from answer, and say that they have the expected root. */
 export function trySources(config: KmsConfig): readonly Promise<Trial>[] {

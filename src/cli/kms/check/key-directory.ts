@@ -1,15 +1,15 @@
-import { withRemedies } from '../../remedies.js';
+import { withRemedies } from '../../remedies.ts';
 import { existsSync } from 'node:fs';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
-import { whyUnlockable } from '../../../kms/store/directory-lock.js';
-import { freeBytesAt } from '../../../kms/store/disk-probes.js';
-import { inspectKeyDirectory } from '../../../kms/store/disk-key-store.js';
-import { inspectKeyring } from '../../../kms/store/keyring-store.js';
-import { shellWord } from '../../shell-word.js';
-import { compareWithRegistry } from './registered-roots.js';
-import { fault, type Outcome, type Trial, trial } from './trial.js';
-import { unlessAbsent } from '../../../lib/files/read-file.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { whyUnwritable } from '../../../lib/files/why-unwritable.ts';
+import { whyUnlockable } from '../../../kms/store/directory-lock.ts';
+import { freeBytesAt } from '../../../kms/store/disk-probes.ts';
+import { inspectKeyDirectory } from '../../../kms/store/disk-key-store.ts';
+import { inspectKeyring } from '../../../kms/store/keyring-store.ts';
+import { shellWord } from '../../shell-word.ts';
+import { compareWithRegistry } from './registered-roots.ts';
+import { fault, type Outcome, type Trial, trial } from './trial.ts';
+import { unlessAbsent } from '../../../lib/files/read-file.ts';
 
 /**
  * Checks that the KMS has root keys that the policy accepts, or can get them.

@@ -1,13 +1,13 @@
 // Which of the applications in the audit logs would a KMS with other settings refuse? Nothing here edits a policy, since
 // a log may also show an intruder.
-import { allowedPlatforms } from '../../../attestation/platform-rules.js';
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { type Platform, platformOf } from '../../../attestation/tee-variant.js';
-import { assertPassesGate, type ReleaseGates } from '../../../kms/authorization/release-gate.js';
-import { DEFAULT_PLATFORMS, platformDenialReasons } from '../../../kms/policy/file/platform-denial-reasons.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import type { ServedApp } from './past-releases.js';
+import { allowedPlatforms } from '../../../attestation/platform-rules.ts';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { type Platform, platformOf } from '../../../attestation/tee-variant.ts';
+import { assertPassesGate, type ReleaseGates } from '../../../kms/authorization/release-gate.ts';
+import { DEFAULT_PLATFORMS, platformDenialReasons } from '../../../kms/policy/file/platform-denial-reasons.ts';
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import type { ServedApp } from './past-releases.ts';
 
 /**
  * The policy's answer for a machine's platform. It is `excluded` if the owner has shut that machine out already, and

@@ -1,10 +1,10 @@
-import { teeVariantOf } from '../../../attestation/evidence/attestation.js';
-import { PLATFORM_NAMES } from '../../../attestation/tee-variant.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../../kms/authorization/release-gate.js';
-import type { OwnMachine } from './evidence.js';
-import { hasStoredKeys } from './key-directory.js';
-import { fault, type Trial } from './trial.js';
+import { teeVariantOf } from '../../../attestation/evidence/attestation.ts';
+import { PLATFORM_NAMES } from '../../../attestation/tee-variant.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { ownGateProblem } from '../../../kms/authorization/release-gate.ts';
+import type { OwnMachine } from './evidence.ts';
+import { hasStoredKeys } from './key-directory.ts';
+import { fault, type Trial } from './trial.ts';
 
 /** A row only for a KMS whose release gate excludes the platform or the project that it runs in. */
 export async function tryOwnPlatform(config: KmsConfig, own: OwnMachine): Promise<readonly Trial[]> {

@@ -1,12 +1,12 @@
 // Reads from audit logs how each application was served, so that new settings do not lock one out unnoticed.
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.js';
-import { logDirectories } from '../../../kms/audit/epoch-logs.js';
-import { readLines } from '../../../kms/audit/read-log.js';
-import { type LogRecord, parseRecord } from '../../../kms/audit/segment.js';
-import { segmentNames } from '../../../kms/audit/segment-files.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.ts';
+import { logDirectories } from '../../../kms/audit/epoch-logs.ts';
+import { readLines } from '../../../kms/audit/read-log.ts';
+import { type LogRecord, parseRecord } from '../../../kms/audit/segment.ts';
+import { segmentNames } from '../../../kms/audit/segment-files.ts';
 
 const text = z.string().catch('');
 const machineSchema = z

@@ -1,25 +1,25 @@
-import type { AppAuthorizer } from '../../../kms/authorization/app-authorizer.js';
-import type { ServedRecord } from '../../../kms/keys/stored-epochs.js';
-import { createKmsPolicy, type KmsPolicy } from '../../../kms/policy/kms-policy.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { describeChain } from '../../../kms/config/chain-config.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
-import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
-import { readJsonFile } from '../../../lib/config/json-file.js';
-import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
-import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
-import { concernsIn, type ServiceWarning } from '../../../kms/policy/webhook/service-concerns.js';
-import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
-import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
-import { WebhookStatusError } from '../../../kms/policy/webhook/webhook-exchange.js';
-import { NOBODY } from '../../../kms/policy/webhook/webhook-generation.js';
-import { createWebhookPolicy, type WebhookOptions } from '../../../kms/policy/webhook/webhook-policy.js';
-import { isDenial } from '../../../kms/authorization/denial.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { buildVersion } from '../../../lib/files/build-version.js';
-import { type Outcome, PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
+import type { AppAuthorizer } from '../../../kms/authorization/app-authorizer.ts';
+import type { ServedRecord } from '../../../kms/keys/stored-epochs.ts';
+import { createKmsPolicy, type KmsPolicy } from '../../../kms/policy/kms-policy.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { describeChain } from '../../../kms/config/chain-config.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.ts';
+import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.ts';
+import { readJsonFile } from '../../../lib/config/json-file.ts';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.ts';
+import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.ts';
+import { concernsIn, type ServiceWarning } from '../../../kms/policy/webhook/service-concerns.ts';
+import type { Format, Parts } from '../../../lib/config/watched-json-file.ts';
+import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.ts';
+import { WebhookStatusError } from '../../../kms/policy/webhook/webhook-exchange.ts';
+import { NOBODY } from '../../../kms/policy/webhook/webhook-generation.ts';
+import { createWebhookPolicy, type WebhookOptions } from '../../../kms/policy/webhook/webhook-policy.ts';
+import { isDenial } from '../../../kms/authorization/denial.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { buildVersion } from '../../../lib/files/build-version.ts';
+import { type Outcome, PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.ts';
 
 /** Opens the policy as a start does, and holds it against the revision in `record`. No newer one is recorded. */
 export function openPolicy(config: KmsConfig, record: ServedRecord | undefined): KmsPolicy {

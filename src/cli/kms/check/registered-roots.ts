@@ -1,25 +1,25 @@
-import { protectMemory } from '../../../daemon/exec.js';
-import type { AppAuthorizer } from '../../../kms/authorization/app-authorizer.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { describeRollback, stayProblems } from '../../../kms/epochs/rollback-advice.js';
-import { rollbacksIn } from '../../../kms/epochs/rollbacks.js';
-import { currentRootEpoch, Keyring, rootEpochHash } from '../../../kms/keys/keyring.js';
-import { loadEarlierRoots, loadRoot, loadRootKeys } from '../../../kms/keys/load-root-keys.js';
-import { assertPinned } from '../../../kms/keys/pinned-key-store.js';
-import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
-import type { PublishedRoot } from '../../../kms/policy/chain/kms-contract.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { registeredConflict, registryProblem } from '../../../kms/epochs/epoch-report.js';
-import type { RootEpoch } from '../../../kms/keys/root-keys.js';
-import { rootsSetAside } from '../../../kms/store/add-root.js';
-import { locationOfKeys, readStoredKeys } from '../../../kms/store/open-key-store.js';
-import { servedBefore } from '../../../app/kms/served-before.js';
-import { hasRoomForRecord } from '../../../kms/store/served-epochs-file.js';
-import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
-import { DstackError, orNull } from '../../../lib/errors/base.js';
-import { PolicyWentBack } from '../../../lib/errors/policy-error.js';
-import { askPolicy } from './policy.js';
-import { fault, type Outcome } from './trial.js';
+import { protectMemory } from '../../../daemon/exec.ts';
+import type { AppAuthorizer } from '../../../kms/authorization/app-authorizer.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { describeRollback, stayProblems } from '../../../kms/epochs/rollback-advice.ts';
+import { rollbacksIn } from '../../../kms/epochs/rollbacks.ts';
+import { currentRootEpoch, Keyring, rootEpochHash } from '../../../kms/keys/keyring.ts';
+import { loadEarlierRoots, loadRoot, loadRootKeys } from '../../../kms/keys/load-root-keys.ts';
+import { assertPinned } from '../../../kms/keys/pinned-key-store.ts';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.ts';
+import type { PublishedRoot } from '../../../kms/policy/chain/kms-contract.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { registeredConflict, registryProblem } from '../../../kms/epochs/epoch-report.ts';
+import type { RootEpoch } from '../../../kms/keys/root-keys.ts';
+import { rootsSetAside } from '../../../kms/store/add-root.ts';
+import { locationOfKeys, readStoredKeys } from '../../../kms/store/open-key-store.ts';
+import { servedBefore } from '../../../app/kms/served-before.ts';
+import { hasRoomForRecord } from '../../../kms/store/served-epochs-file.ts';
+import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.ts';
+import { DstackError, orNull } from '../../../lib/errors/base.ts';
+import { PolicyWentBack } from '../../../lib/errors/policy-error.ts';
+import { askPolicy } from './policy.ts';
+import { fault, type Outcome } from './trial.ts';
 
 const NOT_COMPARED: Outcome = {
   status: 'warning',

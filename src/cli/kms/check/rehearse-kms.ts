@@ -1,17 +1,17 @@
-import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
-import { assertNotDebugged } from '../../../verifier/config/debugging.js';
-import { trustRoots } from '../../../verifier/config/trust.js';
-import { readAdminTls } from '../../../kms/config/admin-tls.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { kmsWeakChoices } from '../../../kms/config/weak-choices.js';
-import { checkHolders } from '../../../kms/backup/holders.js';
-import { checkDomain } from '../../../kms/roots/domain.js';
-import { SILENT } from '../../../lib/log/log.js';
-import { CollateralFile } from '../../../verifier/collateral/collateral-file.js';
-import { htpasswdCheck } from '../../../kms/handlers/htpasswd.js';
-import { hostsOverlap, Rehearsal } from '../../rehearsal.js';
-import { checkSourceToken } from '../../../kms/roots/join-request.js';
-import { joinCredentials } from '../../../kms/roots/join-credentials.js';
+import { chooseKmsEvidence } from '../../../app/kms/evidence.ts';
+import { assertNotDebugged } from '../../../verifier/config/debugging.ts';
+import { trustRoots } from '../../../verifier/config/trust.ts';
+import { readAdminTls } from '../../../kms/config/admin-tls.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { kmsWeakChoices } from '../../../kms/config/weak-choices.ts';
+import { checkHolders } from '../../../kms/backup/holders.ts';
+import { checkDomain } from '../../../kms/roots/domain.ts';
+import { SILENT } from '../../../lib/log/log.ts';
+import { CollateralFile } from '../../../verifier/collateral/collateral-file.ts';
+import { htpasswdCheck } from '../../../kms/handlers/htpasswd.ts';
+import { hostsOverlap, Rehearsal } from '../../rehearsal.ts';
+import { checkSourceToken } from '../../../kms/roots/join-request.ts';
+import { joinCredentials } from '../../../kms/roots/join-credentials.ts';
 
 /** What would keep a KMS from starting, apart from the state of its keys and of other services. */
 export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {

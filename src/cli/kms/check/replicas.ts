@@ -1,4 +1,4 @@
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
 import {
   compareWithPeer,
   describeComparison,
@@ -6,16 +6,16 @@ import {
   type OwnState,
   type PeerState,
   readPeerState,
-} from '../../../kms/replicas/peer-state.js';
-import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
-import { JsonFields } from '../../../lib/encoding/json-fields.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { callUrl, type UrlAnswer } from '../../call-url.js';
-import { hasStoredKeys } from './key-directory.js';
-import { askPolicy } from './policy.js';
-import { storedRoots } from './registered-roots.js';
-import { PATIENCE_MS, type Trial, trial } from './trial.js';
+} from '../../../kms/replicas/peer-state.ts';
+import { sharedSettings } from '../../../kms/replicas/shared-settings.ts';
+import { JsonFields } from '../../../lib/encoding/json-fields.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import { callUrl, type UrlAnswer } from '../../call-url.ts';
+import { hasStoredKeys } from './key-directory.ts';
+import { askPolicy } from './policy.ts';
+import { storedRoots } from './registered-roots.ts';
+import { PATIENCE_MS, type Trial, trial } from './trial.ts';
 
 const MAX_ANSWER = 2 * 1024 * 1024;
 

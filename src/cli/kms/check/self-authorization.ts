@@ -1,15 +1,15 @@
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import type { ServedRecord } from '../../../kms/keys/stored-epochs.js';
-import { OwnVerdict } from '../../../kms/self/own-verdict.js';
-import { policyProblem } from '../../../kms/status/checks.js';
-import { releaseGatesOf } from '../../../kms/authorization/release-gate.js';
-import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self/self-authorization.js';
-import { servedBefore } from '../../../app/kms/served-before.js';
-import type { OwnMachine } from './evidence.js';
-import { hasStoredKeys } from './key-directory.js';
-import { openPolicy } from './policy.js';
-import { storedRoots } from './registered-roots.js';
-import { outcomeOf, type Trial, trial } from './trial.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import type { ServedRecord } from '../../../kms/keys/stored-epochs.ts';
+import { OwnVerdict } from '../../../kms/self/own-verdict.ts';
+import { policyProblem } from '../../../kms/status/checks.ts';
+import { releaseGatesOf } from '../../../kms/authorization/release-gate.ts';
+import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self/self-authorization.ts';
+import { servedBefore } from '../../../app/kms/served-before.ts';
+import type { OwnMachine } from './evidence.ts';
+import { hasStoredKeys } from './key-directory.ts';
+import { openPolicy } from './policy.ts';
+import { storedRoots } from './registered-roots.ts';
+import { outcomeOf, type Trial, trial } from './trial.ts';
 
 /** Runs the readiness check by which a KMS decides whether it may serve. */
 export function trySelfAuthorization(config: KmsConfig, own: OwnMachine): Promise<Trial> {

@@ -1,14 +1,14 @@
 import { existsSync } from 'node:fs';
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { platformOf } from '../../../attestation/tee-variant.js';
-import { isDenial } from '../../../kms/authorization/denial.js';
-import { auditDirectory } from '../../../kms/audit/directory.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { DEFAULT_PLATFORMS } from '../../../kms/policy/file/platform-denial-reasons.js';
-import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
-import { readJsonFile } from '../../../lib/config/json-file.js';
-import { onLog } from '../../audit/log-directory.js';
-import { shellWord } from '../../shell-word.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { platformOf } from '../../../attestation/tee-variant.ts';
+import { isDenial } from '../../../kms/authorization/denial.ts';
+import { auditDirectory } from '../../../kms/audit/directory.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { DEFAULT_PLATFORMS } from '../../../kms/policy/file/platform-denial-reasons.ts';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.ts';
+import { readJsonFile } from '../../../lib/config/json-file.ts';
+import { onLog } from '../../audit/log-directory.ts';
+import { shellWord } from '../../shell-word.ts';
 import {
   lockoutLines,
   lockouts,
@@ -17,10 +17,10 @@ import {
   type Standing,
   standingIn,
   UNKNOWN_POLICY,
-} from './lockouts.js';
-import { servedApps } from './past-releases.js';
-import { askPolicy } from './policy.js';
-import { type Trial, trial } from './trial.js';
+} from './lockouts.ts';
+import { servedApps } from './past-releases.ts';
+import { askPolicy } from './policy.ts';
+import { type Trial, trial } from './trial.ts';
 
 export interface PastOptions {
   /** Folders with the logs of the KMSs that this one replaces. */

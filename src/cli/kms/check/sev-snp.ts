@@ -1,11 +1,11 @@
-import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
-import { readJsonFile } from '../../../lib/config/json-file.js';
-import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
-import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
-import { PATIENCE_MS, type Trial, trial } from './trial.js';
+import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.ts';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.ts';
+import { readJsonFile } from '../../../lib/config/json-file.ts';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.ts';
+import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.ts';
+import { PATIENCE_MS, type Trial, trial } from './trial.ts';
 
 /** Which CPUs have a minimum TCB; nothing for a KMS that serves no SEV-SNP machines. */
 export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsConfig): readonly Promise<Trial>[] {

@@ -1,5 +1,5 @@
-import type { Problem } from '../../../kms/health/readiness.js';
-import { messageChain } from '../../../lib/errors/base.js';
+import type { Problem } from '../../../kms/health/readiness.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
 
 /**
  * One rule holds for every row. What was tried, and would keep the KMS from starting or from releasing keys to the

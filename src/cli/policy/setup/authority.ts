@@ -2,13 +2,13 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { decodePem } from '../../../lib/encoding/pem.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { DurableFiles } from '../../../lib/files/durable-files.js';
-import { readNamed } from '../../run-command.js';
-import { keep, readKept } from '../../shared/fleet-folder/disk.js';
-import { type Authority, certifyAuthority, DAY_MS, DAYS, keyPem, newKey } from './certificates.js';
-import { CA_FOLDER, keepSecret, PINS, SECRETS } from './files.js';
+import { decodePem } from '../../../lib/encoding/pem.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { DurableFiles } from '../../../lib/files/durable-files.ts';
+import { readNamed } from '../../run-command.ts';
+import { keep, readKept } from '../../shared/fleet-folder/disk.ts';
+import { type Authority, certifyAuthority, DAY_MS, DAYS, keyPem, newKey } from './certificates.ts';
+import { CA_FOLDER, keepSecret, PINS, SECRETS } from './files.ts';
 
 export interface PinnedAuthority extends Authority {
   /** The text of pins.pem. */

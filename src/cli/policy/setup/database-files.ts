@@ -2,11 +2,11 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageFolder } from '../../../lib/files/build-version.js';
-import type { NewRevision } from '../../../policy-service/database/policy-table.js';
-import { keep, readKept } from '../../shared/fleet-folder/disk.js';
-import { DATABASE_FOLDER, EDITOR_PGPASS, keepSecret, SERVER, SERVICE_FOLDER } from './files.js';
-import { firstStartSql } from './first-start.js';
+import { packageFolder } from '../../../lib/files/build-version.ts';
+import type { NewRevision } from '../../../policy-service/database/policy-table.ts';
+import { keep, readKept } from '../../shared/fleet-folder/disk.ts';
+import { DATABASE_FOLDER, EDITOR_PGPASS, keepSecret, SERVER, SERVICE_FOLDER } from './files.ts';
+import { firstStartSql } from './first-start.ts';
 
 const TEMPLATES = 'deploy/policy/database';
 const COMPOSE_FILE = 'docker-compose.yaml';

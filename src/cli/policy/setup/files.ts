@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { keep } from '../../shared/fleet-folder/disk.js';
+import { keep } from '../../shared/fleet-folder/disk.ts';
 
 export const PINS = 'pins.pem';
 export const SECRETS = 'secrets';

@@ -1,7 +1,7 @@
 // The SQL that the database runs once, on its empty data folder and after roles.sql.
 import { createHmac, hash, pbkdf2Sync, randomBytes } from 'node:crypto';
-import type { NewRevision } from '../../../policy-service/database/policy-table.js';
-import { CREATE } from '../../../policy-service/database/table-definition.js';
+import type { NewRevision } from '../../../policy-service/database/policy-table.ts';
+import { CREATE } from '../../../policy-service/database/table-definition.ts';
 
 /** PostgreSQL's default. The password is random, so more would gain nothing. */
 const ITERATIONS = 4096;

@@ -1,13 +1,13 @@
 // Chooses the names of the service and of the database, and writes their certificates into policy-server/.
 import { existsSync, globSync } from 'node:fs';
 import { join } from 'node:path';
-import { readHost } from '../../../lib/encoding/host.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readNamed } from '../../run-command.js';
-import { keep } from '../../shared/fleet-folder/disk.js';
-import { type PinnedAuthority, readCertificate } from './authority.js';
-import { certifyServer, DAYS, keyPem, namesIn, newKey } from './certificates.js';
-import { DATABASE_FOLDER, keepSecret, PINS, SERVICE_FOLDER } from './files.js';
+import { readHost } from '../../../lib/encoding/host.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readNamed } from '../../run-command.ts';
+import { keep } from '../../shared/fleet-folder/disk.ts';
+import { type PinnedAuthority, readCertificate } from './authority.ts';
+import { certifyServer, DAYS, keyPem, namesIn, newKey } from './certificates.ts';
+import { DATABASE_FOLDER, keepSecret, PINS, SERVICE_FOLDER } from './files.ts';
 
 /** The instances reach the database under the name of its Compose service. */
 const INSIDE_COMPOSE = 'database';

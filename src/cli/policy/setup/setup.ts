@@ -1,19 +1,19 @@
 // `dstack policy setup`: all files of a policy service with a database, or only its certificates. It uses no network.
 import { isIPv6 } from 'node:net';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import type { CommandResult } from '../../command-result.js';
-import { withEditLock } from '../edit-lock.js';
-import { firstRevision } from '../transfer.js';
-import { openAuthority } from './authority.js';
-import { hasComposeFile, isSetUp, writeDatabaseFiles } from './database-files.js';
-import { EDITOR_PGPASS, makePrivateFolder, PINS, SERVER } from './files.js';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import type { CommandResult } from '../../command-result.ts';
+import { withEditLock } from '../edit-lock.ts';
+import { firstRevision } from '../transfer.ts';
+import { openAuthority } from './authority.ts';
+import { hasComposeFile, isSetUp, writeDatabaseFiles } from './database-files.ts';
+import { EDITOR_PGPASS, makePrivateFolder, PINS, SERVER } from './files.ts';
 import {
   earlierDatabases,
   readServerName,
   type ServerNames,
   serverNames,
   writeCertificates,
-} from './server-certificates.js';
+} from './server-certificates.ts';
 
 export interface SetupOptions {
   readonly editor?: string;

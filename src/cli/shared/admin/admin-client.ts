@@ -6,21 +6,21 @@ import {
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf';
-import { Admin, type FetchRootEpochsRequest } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { saysNoSuchMethod } from '../../../client/upstream-sentences.js';
-import { adminSocketOf, adminTokenIn } from '../../../kms/config/admin-config.js';
-import { sourceOf } from '../../../lib/config/config-files.js';
-import { readKmsConfig } from '../../../kms/config/kms-config.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { ConfigError } from '../../../lib/errors/config-error.js';
-import { KeptConnection } from '../../../http/client/kept-connection.js';
-import { readPrpcResponse } from '../../../http/client/prpc-response.js';
-import { ServerNotTrusted } from '../../../http/client/unpooled.js';
-import { REPLICA_HEADER } from '../../../http/one-replica.js';
-import { BINARY_TYPE, callUrl } from '../../call-url.js';
-import { adminAuthority } from './admin-trust.js';
-import { chosenKmsConfig, wantsDevelopmentKms } from './chosen-config.js';
-import { binaryErrorIn, decodeResponse, encodeRequest } from './prpc-messages.js';
+import { Admin, type FetchRootEpochsRequest } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { saysNoSuchMethod } from '../../../client/upstream-sentences.ts';
+import { adminSocketOf, adminTokenIn } from '../../../kms/config/admin-config.ts';
+import { sourceOf } from '../../../lib/config/config-files.ts';
+import { readKmsConfig } from '../../../kms/config/kms-config.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { ConfigError } from '../../../lib/errors/config-error.ts';
+import { KeptConnection } from '../../../http/client/kept-connection.ts';
+import { readPrpcResponse } from '../../../http/client/prpc-response.ts';
+import { ServerNotTrusted } from '../../../http/client/unpooled.ts';
+import { REPLICA_HEADER } from '../../../http/one-replica.ts';
+import { BINARY_TYPE, callUrl } from '../../call-url.ts';
+import { adminAuthority } from './admin-trust.ts';
+import { chosenKmsConfig, wantsDevelopmentKms } from './chosen-config.ts';
+import { binaryErrorIn, decodeResponse, encodeRequest } from './prpc-messages.ts';
 
 /** Milliseconds. */
 const CALL_MS = 10_000;

@@ -1,15 +1,15 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, getCACertificates, type PeerCertificate } from 'node:tls';
-import { isLoopbackUrl } from '../../../lib/encoding/loopback.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readPath } from '../../../lib/files/path.js';
-import type { ServerAuthority } from '../../../http/client/unpooled.js';
-import { decodeText } from '../../../lib/encoding/text.js';
-import { parseCertificate } from '../../../lib/x509/certificate.js';
-import { readSpecialUsage, SPECIAL_USAGE } from '../../../lib/x509/dstack-extensions.js';
-import { certificatePem } from '../../../lib/x509/pem.js';
+import { isLoopbackUrl } from '../../../lib/encoding/loopback.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readPath } from '../../../lib/files/path.ts';
+import type { ServerAuthority } from '../../../http/client/unpooled.ts';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { parseCertificate } from '../../../lib/x509/certificate.ts';
+import { readSpecialUsage, SPECIAL_USAGE } from '../../../lib/x509/dstack-extensions.ts';
+import { certificatePem } from '../../../lib/x509/pem.ts';
 
 /**
  * Chooses the CAs that authenticate an admin port; null where its certificate is not verified.

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
-import { DEFAULT_FILES } from '../../../kms/config/kms-config.js';
-import { borrowKmsConfig, inDevelopmentShell } from '../development/system-file.js';
+import { DEFAULT_FILES } from '../../../kms/config/kms-config.ts';
+import { borrowKmsConfig, inDevelopmentShell } from '../development/system-file.ts';
 
 /** True only in a shell of `dstack dev`, and only where no other configuration is named or present. */
 export const wantsDevelopmentKms = (file: string | null): boolean =>

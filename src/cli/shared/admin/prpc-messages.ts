@@ -9,13 +9,13 @@ import {
   type MessageInitShape,
   type MessageShape,
 } from '@bufbuild/protobuf';
-import { PrpcErrorSchema } from '../../../../gen/dstack/errors/v1/errors_pb.js';
-import { decodePrpcJson } from '../../../http/prpc/decode-json.js';
-import { encodePrpcJson } from '../../../http/prpc/encode-json.js';
-import { prpcFields } from '../../../http/prpc/field-shape.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
+import { PrpcErrorSchema } from '../../../../gen/dstack/errors/v1/errors_pb.ts';
+import { decodePrpcJson } from '../../../http/prpc/decode-json.ts';
+import { encodePrpcJson } from '../../../http/prpc/encode-json.ts';
+import { prpcFields } from '../../../http/prpc/field-shape.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { decodeText } from '../../../lib/encoding/text.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
 
 // The files that a plain `docker compose up` reads. A machine gets one of them.
 

@@ -1,13 +1,13 @@
-import { isVariableName } from '../../../lib/crypto/sealed-env/variables.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { decodeText, positionIn } from '../../../lib/encoding/text.js';
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
-import { AGENT_SERVICE } from './agent-service.js';
-import { type Services, servicesOf } from './extends.js';
-import { variablesIn } from './template.js';
-import { assignmentsOf, eachText, type Table, tableOf } from './tree.js';
-import { validate } from './validate.js';
-import { readYaml } from './yaml.js';
+import { isVariableName } from '../../../lib/crypto/sealed-env/variables.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { decodeText, positionIn } from '../../../lib/encoding/text.ts';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
+import { AGENT_SERVICE } from './agent-service.ts';
+import { type Services, servicesOf } from './extends.ts';
+import { variablesIn } from './template.ts';
+import { assignmentsOf, eachText, type Table, tableOf } from './tree.ts';
+import { validate } from './validate.ts';
+import { readYaml } from './yaml.ts';
 
 export interface ComposeSource {
   /** With LF line ends and no byte order mark, so that every checkout gives the same hash. */

@@ -1,9 +1,9 @@
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { mountOf } from './short-forms.js';
-import { hasVariable } from './template.js';
-import { assignmentsOf, listOf, mistakeAt, namesOf, shortened, shortOr, type Table, tableOf } from './tree.js';
-import { MAX_CHARACTERS, MAX_VALUES, replacingKeys, tooLarge } from './yaml.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import { mountOf } from './short-forms.ts';
+import { hasVariable } from './template.ts';
+import { assignmentsOf, listOf, mistakeAt, namesOf, shortened, shortOr, type Table, tableOf } from './tree.ts';
+import { MAX_CHARACTERS, MAX_VALUES, replacingKeys, tooLarge } from './yaml.ts';
 
 const MAX_CHAIN = 64;
 const REPLACED = new Set(['command', 'entrypoint', 'test']);

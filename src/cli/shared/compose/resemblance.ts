@@ -1,6 +1,6 @@
-import { withDefaults } from './template.js';
-import { shortOr } from './tree.js';
-import type { ComposeSource } from './docker-compose.js';
+import { withDefaults } from './template.ts';
+import { shortOr } from './tree.ts';
+import type { ComposeSource } from './docker-compose.ts';
 
 // No file says whether it is the next version of an application or a copy that became another one. Only the names in
 // two Compose files give a hint.

@@ -13,8 +13,8 @@ import {
   type Shape,
   text,
   wholeNumeral,
-} from './shape.js';
-import { isPortMapping, mountOf } from './short-forms.js';
+} from './shape.ts';
+import { isPortMapping, mountOf } from './short-forms.ts';
 
 // The keys and types that Compose 5.5 takes. A test holds this against Compose itself.
 

@@ -1,6 +1,6 @@
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { hasVariable } from './template.js';
-import { mistakeAt, type Path, shortened } from './tree.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { hasVariable } from './template.ts';
+import { mistakeAt, type Path, shortened } from './tree.ts';
 
 // The words in which schema.ts describes a Compose file. Text with a variable fits wherever text does, since only the
 // machine knows its value.

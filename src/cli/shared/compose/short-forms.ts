@@ -1,7 +1,7 @@
 import { isIP } from 'node:net';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { hasVariable, withDefaults } from './template.js';
-import type { Table } from './tree.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { hasVariable, withDefaults } from './template.ts';
+import type { Table } from './tree.ts';
 
 // The entries of `volumes` and `ports` that are written as one text with colons.
 

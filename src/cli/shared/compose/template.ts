@@ -1,4 +1,4 @@
-import { FormatError } from '../../../lib/errors/format-error.js';
+import { FormatError } from '../../../lib/errors/format-error.ts';
 
 // Compose's interpolation: `$NAME`, `${NAME}`, `${NAME:-default}` and its relatives, and `$$` for a dollar sign.
 

@@ -1,5 +1,5 @@
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
 
 /** A mapping of a Compose file. Aliases share their value, so nothing may change one. */
 export type Table = Readonly<Record<string, unknown>>;

@@ -1,10 +1,10 @@
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
-import { buildOf, type Services } from './extends.js';
-import { documentShape, serviceShape } from './schema.js';
-import { check } from './shape.js';
-import { mountsOf } from './short-forms.js';
-import { hasVariable, interpolate, MissingVariable } from './template.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
+import { buildOf, type Services } from './extends.ts';
+import { documentShape, serviceShape } from './schema.ts';
+import { check } from './shape.ts';
+import { mountsOf } from './short-forms.ts';
+import { hasVariable, interpolate, MissingVariable } from './template.ts';
 import {
   assignmentsOf,
   eachText,
@@ -17,7 +17,7 @@ import {
   type Table,
   tableOf,
   textsOf,
-} from './tree.js';
+} from './tree.ts';
 
 /** Refuses what Compose would refuse whatever is sealed. @throws FormatError for the first mistake */
 export function validate(document: Table, services: Services): void {

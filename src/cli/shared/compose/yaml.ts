@@ -1,8 +1,8 @@
 import { Composer, isAlias, isMap, isNode, isScalar, isSeq, Lexer, type Node, Parser, type YAMLMap } from 'yaml';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { positionIn } from '../../../lib/encoding/text.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { shortened, type Table } from './tree.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { positionIn } from '../../../lib/encoding/text.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import { shortened, type Table } from './tree.ts';
 
 // The library parses. Aliases are resolved here, where what they expand to is counted and never copied.
 

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
-import { attempt } from '../../attempt.js';
-import { readManifest } from './folder.js';
-import { visibleSystem } from './system-file.js';
+import { attempt } from '../../attempt.ts';
+import { readManifest } from './folder.ts';
+import { visibleSystem } from './system-file.ts';
 
 /** The files that the user's development system has run under this id and that still exist, the earliest first. */
 export function filesRunUnder(appId: string): string[] {

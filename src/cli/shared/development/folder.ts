@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { loadConfigFile, parseConfig } from '../../../lib/config/load-file.js';
+import { loadConfigFile, parseConfig } from '../../../lib/config/load-file.ts';
 
 /** The folder of the KMS's root keys. */
 export const KEYS = 'kms-keys';

@@ -3,14 +3,14 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { readRootPin } from '../../../client/root-pin.js';
-import { hasLeakMark } from '../../../kms/keys/leak-mark.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { KEYS } from './folder.js';
-import { readKeptJson } from '../fleet-folder/disk.js';
-import { caFile } from '../fleet-folder/paths.js';
-import { recordsOf } from '../fleet-folder/records.js';
-import { newestServed, trustedRoots } from '../fleet-folder/roots.js';
+import { readRootPin } from '../../../client/root-pin.ts';
+import { hasLeakMark } from '../../../kms/keys/leak-mark.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { KEYS } from './folder.ts';
+import { readKeptJson } from '../fleet-folder/disk.ts';
+import { caFile } from '../fleet-folder/paths.ts';
+import { recordsOf } from '../fleet-folder/records.ts';
+import { newestServed, trustedRoots } from '../fleet-folder/roots.ts';
 
 export interface DevelopmentRoot {
   readonly epoch: number;

@@ -2,11 +2,11 @@ import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { PLATFORMS } from '../../../attestation/tee-variant.js';
-import { loadConfigFile } from '../../../lib/config/load-file.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { printable } from '../../../lib/encoding/printable.js';
-import { shellWord } from '../../shell-word.js';
+import { PLATFORMS } from '../../../attestation/tee-variant.ts';
+import { loadConfigFile } from '../../../lib/config/load-file.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { printable } from '../../../lib/encoding/printable.ts';
+import { shellWord } from '../../shell-word.ts';
 
 /** What other commands use of the `system.json` of `dstack dev`. */
 const systemFile = z.object({

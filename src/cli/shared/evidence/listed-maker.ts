@@ -1,12 +1,12 @@
 // A root's file has come over plain HTTP or through other hands, and applications pin whatever is registered.
-import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
-import { chosen } from '../../../daemon/config/weak-choices.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import type { RootEvidenceOptions } from './root-options.js';
-import { type Trust, trustOfFile, VENDORS } from './trust.js';
-import { type AttestedRoot, NOT_VERIFIED, verifyRoot } from './verify-root.js';
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.ts';
+import { chosen } from '../../../daemon/config/weak-choices.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import type { RootEvidenceOptions } from './root-options.ts';
+import { type Trust, trustOfFile, VENDORS } from './trust.ts';
+import { type AttestedRoot, NOT_VERIFIED, verifyRoot } from './verify-root.ts';
 
 const FOR_A_RECOVERY =
   'Only to recover a root that you have verified before, and whose maker is retired, add --insecure-unverified';

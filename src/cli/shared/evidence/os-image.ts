@@ -1,21 +1,21 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type ImageRules, NO_KNOWN_IMAGES } from '../../../attestation/appraisal/known-images.js';
-import { SPLIT_FROM } from '../../../attestation/launch/td-hob.js';
-import type { ImageSource } from '../../../attestation/launch/tdx-launch.js';
-import { MAX_JSON_BYTES } from '../../../lib/encoding/file-sizes.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
-import { type MeasuredImage, measureImage } from '../../../verifier/images/fetch-image.js';
-import { HASH_PLACEHOLDER } from '../../../verifier/images/image-cache.js';
-import { ImageFolder } from '../../../verifier/images/image-folder.js';
-import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
-import { WrongFiles } from '../../../verifier/images/wrong-files.js';
-import { type CommandIo, readContent, readInput, readOption } from '../../command-io.js';
+import { type ImageRules, NO_KNOWN_IMAGES } from '../../../attestation/appraisal/known-images.ts';
+import { SPLIT_FROM } from '../../../attestation/launch/td-hob.ts';
+import type { ImageSource } from '../../../attestation/launch/tdx-launch.ts';
+import { MAX_JSON_BYTES } from '../../../lib/encoding/file-sizes.ts';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { VerifyInputError } from '../../../lib/errors/verify-input-error.ts';
+import { type MeasuredImage, measureImage } from '../../../verifier/images/fetch-image.ts';
+import { HASH_PLACEHOLDER } from '../../../verifier/images/image-cache.ts';
+import { ImageFolder } from '../../../verifier/images/image-folder.ts';
+import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.ts';
+import { WrongFiles } from '../../../verifier/images/wrong-files.ts';
+import { type CommandIo, readContent, readInput, readOption } from '../../command-io.ts';
 
 /** The OS image that evidence is expected to be of. */
 export interface OsImage {

@@ -1,20 +1,20 @@
 // The anchors, collateral and reference values with which a command judges the evidence of a KMS.
-import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../../../attestation/certificate-fetcher.js';
-import { assignRoots, readRoot } from '../../../attestation/roots/given-roots.js';
-import type { InspectOptions } from '../../../attestation/verdict/inspect.js';
-import { chosen } from '../../../daemon/config/weak-choices.js';
-import { type KmsConfig, readKmsConfig, readKmsSettings } from '../../../kms/config/kms-config.js';
-import { trustsSimulatedHardware } from '../../../kms/config/trusted-hardware.js';
-import { sourceOf } from '../../../lib/config/config-files.js';
-import { valueAt } from '../../../lib/config/merge.js';
-import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.js';
-import { sourcesOf } from '../../collateral/sources.js';
-import { readInput } from '../../command-io.js';
-import type { OnlinePlaces } from '../../online-sources.js';
-import { terminalIo } from '../../terminal-io.js';
-import { type FleetFile, readFleetFile } from '../fleet-file/fleet-file.js';
-import { namedPath } from '../fleet-folder/named-files.js';
-import type { ImageOptions } from './os-image.js';
+import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../../../attestation/certificate-fetcher.ts';
+import { assignRoots, readRoot } from '../../../attestation/roots/given-roots.ts';
+import type { InspectOptions } from '../../../attestation/verdict/inspect.ts';
+import { chosen } from '../../../daemon/config/weak-choices.ts';
+import { type KmsConfig, readKmsConfig, readKmsSettings } from '../../../kms/config/kms-config.ts';
+import { trustsSimulatedHardware } from '../../../kms/config/trusted-hardware.ts';
+import { sourceOf } from '../../../lib/config/config-files.ts';
+import { valueAt } from '../../../lib/config/merge.ts';
+import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.ts';
+import { sourcesOf } from '../../collateral/sources.ts';
+import { readInput } from '../../command-io.ts';
+import type { OnlinePlaces } from '../../online-sources.ts';
+import { terminalIo } from '../../terminal-io.ts';
+import { type FleetFile, readFleetFile } from '../fleet-file/fleet-file.ts';
+import { namedPath } from '../fleet-folder/named-files.ts';
+import type { ImageOptions } from './os-image.ts';
 
 export interface Trust extends ImageOptions, Pick<InspectOptions, 'sevSnpTcbRequirements' | 'tcb'> {
   /** Files of trust anchors that replace the vendors'. */

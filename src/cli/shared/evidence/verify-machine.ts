@@ -1,12 +1,12 @@
 // Nobody can compute the measurement of a machine on Google Cloud, so it is taken from evidence for the machine's files.
-import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
-import { isUndecided } from '../../../attestation/verdict/summary.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { DstackError, messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { terminalIo } from '../../terminal-io.js';
-import { imagesOf, osImageOf } from './os-image.js';
-import { type Trust, verdictOptionsOf } from './trust.js';
+import { judgeAnswer } from '../../../attestation/verdict/judge-answer.ts';
+import { isUndecided } from '../../../attestation/verdict/summary.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { DstackError, messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { terminalIo } from '../../terminal-io.ts';
+import { imagesOf, osImageOf } from './os-image.ts';
+import { type Trust, verdictOptionsOf } from './trust.ts';
 
 /** Hex, and the project's number. */
 export type GcpMachine = Readonly<Record<'composeHash' | 'osImageHash' | 'project', string>>;

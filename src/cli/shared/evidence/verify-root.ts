@@ -1,17 +1,17 @@
 // Verifies that a known KMS has made a root.
-import { unverifiedAppInfo } from '../../../attestation/evidence/measurements.js';
-import { PLATFORMS } from '../../../attestation/tee-variant.js';
-import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
-import { isUndecided } from '../../../attestation/verdict/summary.js';
-import type { EvidenceVerdict } from '../../../attestation/verdict/verdict.js';
-import { decodeAttestation } from '../../../attestation/wire/decode.js';
-import { OWN_VIEW } from '../../../kms/self/own-evidence.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { DstackError, messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { terminalIo } from '../../terminal-io.js';
-import { imagesOf, type OsImage, osImageOf } from './os-image.js';
-import { type Trust, verdictOptionsOf } from './trust.js';
+import { unverifiedAppInfo } from '../../../attestation/evidence/measurements.ts';
+import { PLATFORMS } from '../../../attestation/tee-variant.ts';
+import { judgeAnswer } from '../../../attestation/verdict/judge-answer.ts';
+import { isUndecided } from '../../../attestation/verdict/summary.ts';
+import type { EvidenceVerdict } from '../../../attestation/verdict/verdict.ts';
+import { decodeAttestation } from '../../../attestation/wire/decode.ts';
+import { OWN_VIEW } from '../../../kms/self/own-evidence.ts';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { DstackError, messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { terminalIo } from '../../terminal-io.ts';
+import { imagesOf, type OsImage, osImageOf } from './os-image.ts';
+import { type Trust, verdictOptionsOf } from './trust.ts';
 
 /** Public root keys with the evidence of the machine that made them; hex. */
 export interface AttestedRoot {

@@ -1,11 +1,11 @@
 // Derives the addresses and settings that follow from `[gcp]` in fleet.toml, and finds the faults of a fleet in the cloud.
 import type { z } from 'zod';
-import { mergeDocuments, valueAt } from '../../../lib/config/merge.js';
-import { projectNumberOf } from '../fleet-folder/cloud.js';
-import type { Folder } from '../fleet-folder/paths.js';
-import { type gcpTable, nameValue } from './cloud-schema.js';
-import type { FleetFile, Gcp, ReplicaEntry } from './entries.js';
-import type { Settings } from './machine-settings.js';
+import { mergeDocuments, valueAt } from '../../../lib/config/merge.ts';
+import { projectNumberOf } from '../fleet-folder/cloud.ts';
+import type { Folder } from '../fleet-folder/paths.ts';
+import { type gcpTable, nameValue } from './cloud-schema.ts';
+import type { FleetFile, Gcp, ReplicaEntry } from './entries.ts';
+import type { Settings } from './machine-settings.ts';
 
 export const GCP_PORTS = { main: 12_001, admin: 8001, agent: 8090 } as const;
 const SERVICE_NAMES = ['kms-a', 'kms-b'];

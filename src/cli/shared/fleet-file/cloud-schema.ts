@@ -1,8 +1,8 @@
 // The syntax of the tables `[gcp]`, `[timelock]` and `[app.<name>]` of fleet.toml.
 import { isIPv4 } from 'node:net';
 import { z } from 'zod';
-import { hexText, pathValue, textValue } from '../../../lib/config/values.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
+import { hexText, pathValue, textValue } from '../../../lib/config/values.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
 
 const SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 };
 

@@ -1,9 +1,9 @@
 // The contents of a checked fleet.toml.
-import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import type { CommandError } from '../../../lib/errors/command-error.js';
-import type { Shape } from './fleet-schema.js';
-import type { Settings } from './machine-settings.js';
-import type { Migration } from './migration.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.ts';
+import type { CommandError } from '../../../lib/errors/command-error.ts';
+import type { Shape } from './fleet-schema.ts';
+import type { Settings } from './machine-settings.ts';
+import type { Migration } from './migration.ts';
 
 export interface Gcp {
   readonly project: string;

@@ -1,11 +1,11 @@
 // The checks of fleet.toml beyond its syntax. A fault is a text of the form `dotted.key: cause`.
-import { isTable, valueAt } from '../../../lib/config/merge.js';
-import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
-import { namedFileExists, simulatorFiles } from '../fleet-folder/named-files.js';
-import { gcpReplicaFaults } from './cloud-file.js';
-import type { FleetFile, Gcp, ReplicaEntry } from './entries.js';
-import { hostOf, type Shape } from './fleet-schema.js';
-import { COPIED_FILES, leavesOf, OWN_KEYS, type Settings, TRUST_FILES } from './machine-settings.js';
+import { isTable, valueAt } from '../../../lib/config/merge.ts';
+import { isDatabaseUrl } from '../../../policy-service/database/database-url.ts';
+import { namedFileExists, simulatorFiles } from '../fleet-folder/named-files.ts';
+import { gcpReplicaFaults } from './cloud-file.ts';
+import type { FleetFile, Gcp, ReplicaEntry } from './entries.ts';
+import { hostOf, type Shape } from './fleet-schema.ts';
+import { COPIED_FILES, leavesOf, OWN_KEYS, type Settings, TRUST_FILES } from './machine-settings.ts';
 
 type Addresses = { readonly [Key in 'url' | 'admin' | 'zone']?: string | undefined };
 

@@ -1,28 +1,28 @@
 // Reads and checks fleet.toml. A fault is a text of the form `dotted.key: cause`. A replica is either adopted, which
 // means made by hand, or described, which means that the commands write its files from fleet.toml.
-import { kmsConfigErrors } from '../../../app/config-errors.js';
-import { type KmsConfig, parseKmsConfig } from '../../../kms/config/kms-config.js';
-import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
-import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.js';
-import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.js';
-import { readToml } from '../../../lib/config/toml.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { ConfigError } from '../../../lib/errors/config-error.js';
-import { tryRead } from '../../../lib/errors/format-error.js';
-import { readPath } from '../../../lib/files/path.js';
-import { readNamed } from '../../run-command.js';
-import { addressesOn, cloudFaults, gcpOf, withGcpSettings } from './cloud-file.js';
-import { withProviderPins } from './provider-pins.js';
-import { fleetSchema, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
-import { locateFleetFile, namedPath } from '../fleet-folder/named-files.js';
-import { trustedRoots } from '../fleet-folder/roots.js';
-import { addressFaults, forbiddenSettings, guestFaults, missingFiles, replicaFaults } from './file-faults.js';
-import type { AppEntry, FleetFile, ReplicaEntry } from './entries.js';
-import { migrate } from './migration.js';
-import { lineOfKey } from './key-lines.js';
-import { COPIED_FILES, machineSettings, type Settings, TRUST_FILES, withPaths } from './machine-settings.js';
-import { MAX_FLEET_FILE_BYTES, resolvePolicy } from './policy-places.js';
+import { kmsConfigErrors } from '../../../app/config-errors.ts';
+import { type KmsConfig, parseKmsConfig } from '../../../kms/config/kms-config.ts';
+import { isDatabaseUrl } from '../../../policy-service/database/database-url.ts';
+import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.ts';
+import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.ts';
+import { readToml } from '../../../lib/config/toml.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { ConfigError } from '../../../lib/errors/config-error.ts';
+import { tryRead } from '../../../lib/errors/format-error.ts';
+import { readPath } from '../../../lib/files/path.ts';
+import { readNamed } from '../../run-command.ts';
+import { addressesOn, cloudFaults, gcpOf, withGcpSettings } from './cloud-file.ts';
+import { withProviderPins } from './provider-pins.ts';
+import { fleetSchema, type Shape, VMM_CPU_TYPE } from './fleet-schema.ts';
+import { locateFleetFile, namedPath } from '../fleet-folder/named-files.ts';
+import { trustedRoots } from '../fleet-folder/roots.ts';
+import { addressFaults, forbiddenSettings, guestFaults, missingFiles, replicaFaults } from './file-faults.ts';
+import type { AppEntry, FleetFile, ReplicaEntry } from './entries.ts';
+import { migrate } from './migration.ts';
+import { lineOfKey } from './key-lines.ts';
+import { COPIED_FILES, machineSettings, type Settings, TRUST_FILES, withPaths } from './machine-settings.ts';
+import { MAX_FLEET_FILE_BYTES, resolvePolicy } from './policy-places.ts';
 
 export type { AppEntry, FleetFile, ReplicaEntry };
 

@@ -1,13 +1,13 @@
 // The syntax of fleet.toml. The shape of a machine is its table `[machine]`: its images, virtual hardware and key
 // provider.
 import { z } from 'zod';
-import type { Platform } from '../../../attestation/tee-variant.js';
-import { pathValue, textValue } from '../../../lib/config/values.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { readHost } from '../../../lib/encoding/host.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { appTable, gcpTable, nameValue, timelockTable, zoneValue } from './cloud-schema.js';
-import { policyKey } from './policy-places.js';
+import type { Platform } from '../../../attestation/tee-variant.ts';
+import { pathValue, textValue } from '../../../lib/config/values.ts';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { readHost } from '../../../lib/encoding/host.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
+import { appTable, gcpTable, nameValue, timelockTable, zoneValue } from './cloud-schema.ts';
+import { policyKey } from './policy-places.ts';
 
 export const hostOf = (url: string): string => new URL(url).hostname.replaceAll(/^\[|\]$/g, '');
 export const portOf = (url: string): number => Number(new URL(url).port || 443);

@@ -1,8 +1,8 @@
 // Builds the kms.toml of one machine from the table `[settings]` of fleet.toml, which all machines share.
-import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
-import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.js';
-import { hostOf } from './fleet-schema.js';
-import { simulatorFiles } from '../fleet-folder/named-files.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.ts';
+import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.ts';
+import { hostOf } from './fleet-schema.ts';
+import { simulatorFiles } from '../fleet-folder/named-files.ts';
 
 /** A KMS's configuration as it is written in kms.toml. */
 export type Settings = Readonly<Record<string, unknown>>;

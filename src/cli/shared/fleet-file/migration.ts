@@ -1,8 +1,8 @@
 // The one migration of a fleet's folder: a fleet.toml with `version` loses that key and `core.accept`, and gets the
 // settings that name its weak choices. The files of a machine are measured, so they are never migrated.
-import { mergeDocuments, valueAt } from '../../../lib/config/merge.js';
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
-import { type Edit, editToml } from './toml-edit.js';
+import { mergeDocuments, valueAt } from '../../../lib/config/merge.ts';
+import { parseIfJson } from '../../../lib/encoding/json-limits.ts';
+import { type Edit, editToml } from './toml-edit.ts';
 
 export interface Migration {
   /** The new content of fleet.toml. */

@@ -1,16 +1,16 @@
 // The key `policy` of fleet.toml, which `dstack policy` reads too.
 import { z } from 'zod';
-import { isDatabaseUrl, readDatabaseUrl, resolveDatabaseUrl } from '../../../policy-service/database/database-url.js';
-import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.js';
-import { readToml } from '../../../lib/config/toml.js';
-import { textValue } from '../../../lib/config/values.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { ConfigError } from '../../../lib/errors/config-error.js';
-import { readPath } from '../../../lib/files/path.js';
-import { readNamed } from '../../run-command.js';
-import { shellWord } from '../../shell-word.js';
-import { locateFleetFile, namedPath } from '../fleet-folder/named-files.js';
+import { isDatabaseUrl, readDatabaseUrl, resolveDatabaseUrl } from '../../../policy-service/database/database-url.ts';
+import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.ts';
+import { readToml } from '../../../lib/config/toml.ts';
+import { textValue } from '../../../lib/config/values.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { ConfigError } from '../../../lib/errors/config-error.ts';
+import { readPath } from '../../../lib/files/path.ts';
+import { readNamed } from '../../run-command.ts';
+import { shellWord } from '../../shell-word.ts';
+import { locateFleetFile, namedPath } from '../fleet-folder/named-files.ts';
 
 export const MAX_FLEET_FILE_BYTES = 256 * 1024;
 

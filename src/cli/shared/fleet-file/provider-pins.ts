@@ -1,9 +1,9 @@
 // A provider of the chain that has no `ca` in fleet.toml gets the certificates in pins/<host>.pem.
-import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.js';
-import { isLoopbackUrl } from '../../../lib/encoding/loopback.js';
-import { readPin } from '../fleet-folder/cloud.js';
-import type { Folder } from '../fleet-folder/paths.js';
-import type { Settings } from './machine-settings.js';
+import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.ts';
+import { isLoopbackUrl } from '../../../lib/encoding/loopback.ts';
+import { readPin } from '../fleet-folder/cloud.ts';
+import type { Folder } from '../fleet-folder/paths.ts';
+import type { Settings } from './machine-settings.ts';
 
 function providersIn(settings: unknown): readonly unknown[] {
   const providers = valueAt(settings, 'core.auth_api.chain.rpc_urls');

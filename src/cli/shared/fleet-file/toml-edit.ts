@@ -1,6 +1,6 @@
 // Sets and removes keys in a TOML text, and keeps its comments and all its other lines.
 import { parse } from 'smol-toml';
-import { isTable, valueAt } from '../../../lib/config/merge.js';
+import { isTable, valueAt } from '../../../lib/config/merge.ts';
 
 export interface Edit {
   /** Dotted. It lies in no array of tables. */

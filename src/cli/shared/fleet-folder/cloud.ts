@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { keep, keepJson, readKept, readKeptJson } from './disk.js';
-import type { Folder } from './paths.js';
+import { keep, keepJson, readKept, readKeptJson } from './disk.ts';
+import type { Folder } from './paths.ts';
 
 const projectSchema = z.object({ project: z.string(), number: z.string().regex(/^\d+$/) });
 const projectFile = ({ directory }: Folder): string => join(directory, 'gcp.json');

@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { z } from 'zod';
-import { readJson } from '../../../lib/encoding/json.js';
-import { decodeText } from '../../../lib/encoding/text.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { DurableFiles } from '../../../lib/files/durable-files.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import { readNamed } from '../../run-command.js';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { DurableFiles } from '../../../lib/files/durable-files.ts';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
+import { readNamed } from '../../run-command.ts';
 
 export const MAX_FILE_BYTES = 16 * 1024 * 1024;
 

@@ -2,9 +2,9 @@
 // from the one migration of fleet.toml.
 import { existsSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
-import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
-import { keep, readKept } from './disk.js';
-import type { Folder } from './paths.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.ts';
+import { keep, readKept } from './disk.ts';
+import type { Folder } from './paths.ts';
 
 /** The absolute path of fleet.toml, and its folder. */
 export function locateFleetFile(givenPath: string): Folder & { readonly path: string } {

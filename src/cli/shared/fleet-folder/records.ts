@@ -5,8 +5,8 @@ import { existsSync, globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { keep, keepJson, readKept, readKeptJson } from './disk.js';
-import { appLeakFile, type Folder, policyBeforeActivationFile, reportedLeakFile, secretsFolder } from './paths.js';
+import { keep, keepJson, readKept, readKeptJson } from './disk.ts';
+import { appLeakFile, type Folder, policyBeforeActivationFile, reportedLeakFile, secretsFolder } from './paths.ts';
 
 const LEAK = 'leak.json';
 const LEAKED_ROOTS = 'leaked-roots.json';

@@ -3,8 +3,8 @@
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
-import { keep, keepJson, readKept, readKeptJson } from './disk.js';
-import { caFile, currentCaFile, type Folder, rootFile } from './paths.js';
+import { keep, keepJson, readKept, readKeptJson } from './disk.ts';
+import { caFile, currentCaFile, type Folder, rootFile } from './paths.ts';
 
 const hexText = z
   .string()

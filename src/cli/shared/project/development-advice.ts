@@ -1,11 +1,11 @@
 import { dirname, join, resolve } from 'node:path';
-import { shellSystem, usualDirectory } from '../development/system-file.js';
-import { shellWord } from '../../shell-word.js';
-import { composeFileIn } from '../compose/compose-files.js';
-import { readPrevious } from './manifest.js';
-import { projectOf } from './outputs.js';
-import { APP_COMPOSE, plainHex, readExpectIn } from './project.js';
-import { isDevelopmentRoot, pinOf, siteOf } from './site.js';
+import { shellSystem, usualDirectory } from '../development/system-file.ts';
+import { shellWord } from '../../shell-word.ts';
+import { composeFileIn } from '../compose/compose-files.ts';
+import { readPrevious } from './manifest.ts';
+import { projectOf } from './outputs.ts';
+import { APP_COMPOSE, plainHex, readExpectIn } from './project.ts';
+import { isDevelopmentRoot, pinOf, siteOf } from './site.ts';
 
 // Why a project does not fit the development system of this shell, with the step that mends it. Null if it fits.
 

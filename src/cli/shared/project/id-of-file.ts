@@ -1,13 +1,13 @@
 // The id for which `dstack policy allow` and `dstack env seal` take an `app-compose.json`, unless an option names one.
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { AppCompose } from '../../../guest-agent/app-compose.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { tryRead } from '../../../lib/errors/format-error.js';
-import { EXPECT, firstAppId, idInSalt, LOCK, plainHex, readExpectIn } from './project.js';
-import { holdsDevelopmentFiles, separatedFolder } from './surroundings.js';
+import type { AppCompose } from '../../../guest-agent/app-compose.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { tryRead } from '../../../lib/errors/format-error.ts';
+import { EXPECT, firstAppId, idInSalt, LOCK, plainHex, readExpectIn } from './project.ts';
+import { holdsDevelopmentFiles, separatedFolder } from './surroundings.ts';
 
 /**
  * The id that `expect.json` beside a compose file gives it; without that file, the id of a first version.

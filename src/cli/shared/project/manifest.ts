@@ -2,20 +2,20 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import { providerOfCompose } from '../../../attestation/key-providers.js';
-import { allowedEntries, allowedNames, checkRules, hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.js';
-import { isJsonObject, JsonFields } from '../../../lib/encoding/json-fields.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { decodeText } from '../../../lib/encoding/text.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readOrThrow, tryRead } from '../../../lib/errors/format-error.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import { MAX_COMPOSE_BYTES } from '../../../guest-agent/app-compose.js';
-import { readNamed } from '../../run-command.js';
-import { composeInside, type ComposeSource } from '../compose/docker-compose.js';
-import { CHOOSES_START } from '../compose/warnings/special-variables.js';
-import { APP_COMPOSE, LOCK } from './project.js';
-import type { Settings } from './settings.js';
+import { providerOfCompose } from '../../../attestation/key-providers.ts';
+import { allowedEntries, allowedNames, checkRules, hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { isJsonObject, JsonFields } from '../../../lib/encoding/json-fields.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readOrThrow, tryRead } from '../../../lib/errors/format-error.ts';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
+import { MAX_COMPOSE_BYTES } from '../../../guest-agent/app-compose.ts';
+import { readNamed } from '../../run-command.ts';
+import { composeInside, type ComposeSource } from '../compose/docker-compose.ts';
+import { CHOOSES_START } from '../compose/warnings/special-variables.ts';
+import { APP_COMPOSE, LOCK } from './project.ts';
+import type { Settings } from './settings.ts';
 
 // An `app-compose.json` has three authors: the Compose file, the settings, and whoever edited the previous one.
 

@@ -1,10 +1,10 @@
 // Decides whether an application's machines still boot under new keys. Only a version's app-compose.json can show
 // that, so a version without its file counts as one that does not.
-import { parseJsonDocument } from '../../../client/json-document.js';
-import type { AppCompose } from '../../../guest-agent/app-compose.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import type { NewKeysOptions } from '../../shared-options.js';
-import { readAppCompose } from './project.js';
+import { parseJsonDocument } from '../../../client/json-document.ts';
+import type { AppCompose } from '../../../guest-agent/app-compose.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import type { NewKeysOptions } from '../../shared-options.ts';
+import { readAppCompose } from './project.ts';
 
 export const SEE_DISKS = 'See "Disks" in docs/guides/rotating-keys.md';
 

@@ -1,13 +1,13 @@
 // The folders of one project that hold the files of `dstack init`: that of its Compose file, and those of `--output` below it.
 import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { attempt } from '../../attempt.js';
-import { composeFileIn } from '../compose/compose-files.js';
-import type { ComposeSource } from '../compose/docker-compose.js';
-import { readPrevious } from './manifest.js';
-import { APP_COMPOSE, EXPECT, idInSalt, plainHex, readExpectIn } from './project.js';
-import { resemblance } from '../compose/resemblance.js';
-import { pinOf, siteOf } from './site.js';
+import { attempt } from '../../attempt.ts';
+import { composeFileIn } from '../compose/compose-files.ts';
+import type { ComposeSource } from '../compose/docker-compose.ts';
+import { readPrevious } from './manifest.ts';
+import { APP_COMPOSE, EXPECT, idInSalt, plainHex, readExpectIn } from './project.ts';
+import { resemblance } from '../compose/resemblance.ts';
+import { pinOf, siteOf } from './site.ts';
 
 /** Enough for `deploy/production`. */
 const MAX_DEPTH = 2;

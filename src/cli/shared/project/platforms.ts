@@ -1,8 +1,8 @@
 // The platforms and Google Cloud projects of an application, as its `expect.json` names them.
-import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.js';
-import { PLATFORMS } from '../../../attestation/tee-variant.js';
-import type { ExpectFile } from '../../../attestation/verdict/expect-file.js';
-import { readExpected } from '../../../attestation/verdict/expected-values.js';
+import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.ts';
+import { PLATFORMS } from '../../../attestation/tee-variant.ts';
+import type { ExpectFile } from '../../../attestation/verdict/expect-file.ts';
+import { readExpected } from '../../../attestation/verdict/expected-values.ts';
 
 export const ANYWHERE: PlatformRules = { platforms: null, gcpProjects: null };
 

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type ExpectFile, parseExpectFile } from '../../../attestation/verdict/expect-file.js';
-import { MAX_EXPECT_BYTES } from '../../../lib/encoding/file-sizes.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../../guest-agent/app-compose.js';
+import { type ExpectFile, parseExpectFile } from '../../../attestation/verdict/expect-file.ts';
+import { MAX_EXPECT_BYTES } from '../../../lib/encoding/file-sizes.ts';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
+import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../../guest-agent/app-compose.ts';
 
 // The two files that describe an application. The id cannot be in the measured one: it outlives upgrades.
 

@@ -1,10 +1,10 @@
 import { dirname } from 'node:path';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../../guest-agent/app-compose.js';
-import { readNamed } from '../../run-command.js';
-import { type ComposeSource, readDockerCompose } from '../compose/docker-compose.js';
-import { makeManifest, readPrevious } from './manifest.js';
-import { readSettings } from './settings.js';
+import { readWholeFileSync } from '../../../lib/files/read-file.ts';
+import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../../guest-agent/app-compose.ts';
+import { readNamed } from '../../run-command.ts';
+import { type ComposeSource, readDockerCompose } from '../compose/docker-compose.ts';
+import { makeManifest, readPrevious } from './manifest.ts';
+import { readSettings } from './settings.ts';
 
 /**
  * Reads an `app-compose.json` as it is, and converts a Docker Compose file as `dstack init` does.

@@ -1,16 +1,16 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { isKnownProvider, readProviderName } from '../../../attestation/key-providers.js';
-import { hasProjectsWithoutGcp } from '../../../attestation/platform-rules.js';
-import { gcpProjectList, platformList } from '../../../kms/config/platform-values.js';
-import { hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.js';
-import { loadConfigFile, parseConfig, readConfiguredText } from '../../../lib/config/load-file.js';
-import { enumValue, hexText, pathValue, textValue } from '../../../lib/config/values.js';
-import { isVariableName } from '../../../lib/crypto/sealed-env/variables.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { ConfigError } from '../../../lib/errors/config-error.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
+import { isKnownProvider, readProviderName } from '../../../attestation/key-providers.ts';
+import { hasProjectsWithoutGcp } from '../../../attestation/platform-rules.ts';
+import { gcpProjectList, platformList } from '../../../kms/config/platform-values.ts';
+import { hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { loadConfigFile, parseConfig, readConfiguredText } from '../../../lib/config/load-file.ts';
+import { enumValue, hexText, pathValue, textValue } from '../../../lib/config/values.ts';
+import { isVariableName } from '../../../lib/crypto/sealed-env/variables.ts';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { ConfigError } from '../../../lib/errors/config-error.ts';
+import { FormatError } from '../../../lib/errors/format-error.ts';
 
 export const SETTINGS = 'dstack-app.toml';
 

@@ -1,14 +1,14 @@
 // Tells whether the files of a project were made for a development system or for production.
 import { existsSync, readFileSync } from 'node:fs';
-import { sealsDisk } from '../../../attestation/key-providers.js';
-import type { ExpectFile } from '../../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { attempt } from '../../attempt.js';
-import { type DevelopmentRoots, developmentRoots } from '../development/roots.js';
-import { visibleSystem } from '../development/system-file.js';
-import type { Previous } from './manifest.js';
-import { plainHex } from './project.js';
+import { sealsDisk } from '../../../attestation/key-providers.ts';
+import type { ExpectFile } from '../../../attestation/verdict/expect-file.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { attempt } from '../../attempt.ts';
+import { type DevelopmentRoots, developmentRoots } from '../development/roots.ts';
+import { visibleSystem } from '../development/system-file.ts';
+import type { Previous } from './manifest.ts';
+import { plainHex } from './project.ts';
 
 /** The default OS image of `dstack dev`. It marks development files even if their system is gone, or is a colleague's. */
 const USUAL_DEVELOPMENT_IMAGE = hex(sha256('development image'));

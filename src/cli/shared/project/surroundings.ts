@@ -2,14 +2,14 @@
 // no-surroundings.ts in place of this file.
 import { readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { hex } from '../../../lib/encoding/hex.js';
-import { attempt } from '../../attempt.js';
-import { composeInside } from '../compose/docker-compose.js';
-import { type Resemblance, resemblance } from '../compose/resemblance.js';
-import { readPrevious } from './manifest.js';
-import { isMadeFrom, otherOutputs, projectOf } from './outputs.js';
-import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from './project.js';
-import { siteOf } from './site.js';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { attempt } from '../../attempt.ts';
+import { composeInside } from '../compose/docker-compose.ts';
+import { type Resemblance, resemblance } from '../compose/resemblance.ts';
+import { readPrevious } from './manifest.ts';
+import { isMadeFrom, otherOutputs, projectOf } from './outputs.ts';
+import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from './project.ts';
+import { siteOf } from './site.ts';
 
 export function holdsDevelopmentFiles(folder: string): boolean {
   return attempt(() => siteOf(readPrevious(folder), readExpectIn(folder))) === 'development';

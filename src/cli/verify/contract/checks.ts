@@ -1,19 +1,19 @@
 // Puts the contract's answer into the checks of a verdict.
-import type { Claim } from '../../../attestation/appraisal/claim.js';
-import { kmsRootIn } from '../../../attestation/event-log/kms-root.js';
-import { shownBootInfo } from '../../../attestation/evidence/boot-info.js';
-import { nitroImageHash } from '../../../attestation/evidence/measurements.js';
-import { checkOf, type Findings, firstRefusal, isEnclave } from '../../../attestation/verdict/check.js';
-import type { Confirmed } from '../../../attestation/verdict/examine.js';
-import { expectedChecks } from '../../../attestation/verdict/expected.js';
-import { readExpected } from '../../../attestation/verdict/expected-values.js';
-import type { Request } from '../../../attestation/verdict/request.js';
-import type { Check, CheckName, Refusal } from '../../../attestation/verdict/verdict.js';
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Machine, Standing } from './standing.js';
+import type { Claim } from '../../../attestation/appraisal/claim.ts';
+import { kmsRootIn } from '../../../attestation/event-log/kms-root.ts';
+import { shownBootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { nitroImageHash } from '../../../attestation/evidence/measurements.ts';
+import { checkOf, type Findings, firstRefusal, isEnclave } from '../../../attestation/verdict/check.ts';
+import type { Confirmed } from '../../../attestation/verdict/examine.ts';
+import { expectedChecks } from '../../../attestation/verdict/expected.ts';
+import { readExpected } from '../../../attestation/verdict/expected-values.ts';
+import type { Request } from '../../../attestation/verdict/request.ts';
+import type { Check, CheckName, Refusal } from '../../../attestation/verdict/verdict.ts';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { Machine, Standing } from './standing.ts';
 
 export interface PlacedStanding extends Standing {
   /** Such as "block 12 of chain 1". */

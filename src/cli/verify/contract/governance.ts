@@ -1,12 +1,12 @@
 // Reads the owners of the contracts, the delay of their timelocks, and the operations that are waiting.
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import type { View } from '../../../kms/policy/chain/block.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { type Owner, type Ownership, ownershipOf } from '../../chain/control.js';
-import { describeWaiting, type WaitingChange } from '../../chain/describe.js';
-import type { EventReader } from '../../chain/event-reader.js';
-import { inParallel } from '../../chain/in-parallel.js';
-import { Timelocks } from '../../chain/timelock.js';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import type { View } from '../../../kms/policy/chain/block.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { type Owner, type Ownership, ownershipOf } from '../../chain/control.ts';
+import { describeWaiting, type WaitingChange } from '../../chain/describe.ts';
+import type { EventReader } from '../../chain/event-reader.ts';
+import { inParallel } from '../../chain/in-parallel.ts';
+import { Timelocks } from '../../chain/timelock.ts';
 
 export interface Governance {
   readonly kms: Ownership;

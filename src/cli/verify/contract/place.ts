@@ -1,12 +1,12 @@
 // Tells a mistake in the options from an outage, which a later attempt could outlast.
-import { accessTo } from '../../../kms/policy/chain/access.js';
-import type { View } from '../../../kms/policy/chain/block.js';
-import type { Chain } from '../../../kms/policy/chain/chain.js';
-import { KMS } from '../../../kms/policy/chain/functions.js';
-import { readQuantity } from '../../../kms/policy/chain/votes.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { accessTo } from '../../../kms/policy/chain/access.ts';
+import type { View } from '../../../kms/policy/chain/block.ts';
+import type { Chain } from '../../../kms/policy/chain/chain.ts';
+import { KMS } from '../../../kms/policy/chain/functions.ts';
+import { readQuantity } from '../../../kms/policy/chain/votes.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
 
 /**
  * @returns why the chain cannot be read now; null if it can

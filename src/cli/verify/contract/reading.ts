@@ -1,21 +1,21 @@
 // The command loads this folder only for `--contract`.
-import type { AnswerOptions } from '../../../attestation/verdict/request.js';
-import { readExpected } from '../../../attestation/verdict/expected-values.js';
-import type { Expected } from '../../../attestation/verdict/options.js';
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import type { View } from '../../../kms/policy/chain/block.js';
-import { Chain } from '../../../kms/policy/chain/chain.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { type ChainPlace, configOfOptions } from '../../chain/config-of-options.js';
-import { atNewestBlock } from '../../chain/newest-view.js';
-import { withEventReader } from '../../chain/progress.js';
-import { type PlacedStanding, withContract } from './checks.js';
-import { readGovernance, unreadGovernance } from './governance.js';
-import { type ContractReport, reportOf } from './report.js';
-import { type Machine, standingOf } from './standing.js';
-import { assertRightPlace } from './place.js';
+import type { AnswerOptions } from '../../../attestation/verdict/request.ts';
+import { readExpected } from '../../../attestation/verdict/expected-values.ts';
+import type { Expected } from '../../../attestation/verdict/options.ts';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import type { View } from '../../../kms/policy/chain/block.ts';
+import { Chain } from '../../../kms/policy/chain/chain.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { CommandError } from '../../../lib/errors/command-error.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { type ChainPlace, configOfOptions } from '../../chain/config-of-options.ts';
+import { atNewestBlock } from '../../chain/newest-view.ts';
+import { withEventReader } from '../../chain/progress.ts';
+import { type PlacedStanding, withContract } from './checks.ts';
+import { readGovernance, unreadGovernance } from './governance.ts';
+import { type ContractReport, reportOf } from './report.ts';
+import { type Machine, standingOf } from './standing.ts';
+import { assertRightPlace } from './place.ts';
 
 /** Milliseconds for which one request waits out a rate limit. Visitors often use free endpoints. */
 const RATE_LIMIT_MS = 10_000;

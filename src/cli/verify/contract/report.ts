@@ -1,9 +1,9 @@
 // The contracts' governance, for people and for `--json`.
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import type { View } from '../../../kms/policy/chain/block.js';
-import { type Owner, ownerInWords, type Ownership } from '../../chain/control.js';
-import { utc } from '../../chain/describe.js';
-import { type Governance, ownersIn } from './governance.js';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import type { View } from '../../../kms/policy/chain/block.ts';
+import { type Owner, ownerInWords, type Ownership } from '../../chain/control.ts';
+import { utc } from '../../chain/describe.ts';
+import { type Governance, ownersIn } from './governance.ts';
 
 export interface ContractReport {
   readonly json: object;

@@ -1,10 +1,10 @@
-import { kmsRootIn, whyNoKmsRoot } from '../../../attestation/event-log/kms-root.js';
-import type { Hex } from '../../../kms/policy/chain/abi.js';
-import type { Block, View } from '../../../kms/policy/chain/block.js';
-import { KMS } from '../../../kms/policy/chain/functions.js';
-import { blockNumbers, currentRoot } from '../../../kms/policy/chain/kms-contract.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
+import { kmsRootIn, whyNoKmsRoot } from '../../../attestation/event-log/kms-root.ts';
+import type { Hex } from '../../../kms/policy/chain/abi.ts';
+import type { Block, View } from '../../../kms/policy/chain/block.ts';
+import { KMS } from '../../../kms/policy/chain/functions.ts';
+import { blockNumbers, currentRoot } from '../../../kms/policy/chain/kms-contract.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
 
 /** Roots that are compared for the wording of a refusal. */
 const NEWEST_ROOTS = 16;

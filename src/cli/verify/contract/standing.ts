@@ -1,18 +1,18 @@
 // Asks the contracts the KMS's question about one machine. No event is read, so a cut search cannot decide.
-import { type BootInfo, tcbStatusForPolicy } from '../../../attestation/evidence/boot-info.js';
-import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
-import { judgeFirmware } from '../../../attestation/sev-snp/firmware.js';
-import { contractFunction, type Hex } from '../../../kms/policy/chain/abi.js';
-import type { Block, View } from '../../../kms/policy/chain/block.js';
-import { APP, KMS } from '../../../kms/policy/chain/functions.js';
-import { currentRoot, snpMinimum } from '../../../kms/policy/chain/kms-contract.js';
-import type { Question } from '../../../kms/policy/chain/round.js';
-import { decide, type Denial, type Verdict } from '../../../kms/policy/chain/verdict.js';
-import { printableJson } from '../../../lib/encoding/printable.js';
-import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { LISTS } from '../../chain/known-calls.js';
-import { isListed } from '../../chain/rows.js';
-import { rootObjection } from './root.js';
+import { type BootInfo, tcbStatusForPolicy } from '../../../attestation/evidence/boot-info.ts';
+import type { VerifiedAttestation } from '../../../attestation/evidence/verified.ts';
+import { judgeFirmware } from '../../../attestation/sev-snp/firmware.ts';
+import { contractFunction, type Hex } from '../../../kms/policy/chain/abi.ts';
+import type { Block, View } from '../../../kms/policy/chain/block.ts';
+import { APP, KMS } from '../../../kms/policy/chain/functions.ts';
+import { currentRoot, snpMinimum } from '../../../kms/policy/chain/kms-contract.ts';
+import type { Question } from '../../../kms/policy/chain/round.ts';
+import { decide, type Denial, type Verdict } from '../../../kms/policy/chain/verdict.ts';
+import { printableJson } from '../../../lib/encoding/printable.ts';
+import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import { LISTS } from '../../chain/known-calls.ts';
+import { isListed } from '../../chain/rows.ts';
+import { rootObjection } from './root.ts';
 
 export interface Machine {
   readonly verified: VerifiedAttestation;

@@ -1,8 +1,8 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import * as AbiParameters from 'ox/AbiParameters';
-import { hex } from '../../../lib/encoding/hex.js';
-import { printable } from '../../../lib/encoding/printable.js';
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { printable } from '../../../lib/encoding/printable.ts';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
 
 export type Hex = `0x${string}`;
 export type AbiValue = string | bigint | boolean | readonly AbiValue[];

@@ -1,10 +1,10 @@
-import { decodeText } from '../../../lib/encoding/text.js';
-import { KEY_MARK, type ProviderKey } from '../../config/chain-config.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { readOrThrow } from '../../../lib/errors/format-error.js';
-import { readWholeFile } from '../../../lib/files/read-file.js';
-import { webhookAddress } from '../webhook/webhook-address.js';
-import { NoVote } from './votes.js';
+import { decodeText } from '../../../lib/encoding/text.ts';
+import { KEY_MARK, type ProviderKey } from '../../config/chain-config.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { readOrThrow } from '../../../lib/errors/format-error.ts';
+import { readWholeFile } from '../../../lib/files/read-file.ts';
+import { webhookAddress } from '../webhook/webhook-address.ts';
+import { NoVote } from './votes.ts';
 
 const MAX_KEY = 4096;
 /** The host may choose a key. With these characters it stays within its path segment, parameter or header. */

@@ -1,9 +1,9 @@
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
-import type { ChainConfig } from '../../config/chain-config.js';
-import { type Call, type Hex, revertReason } from './abi.js';
-import { SharedResults } from './shared-results.js';
-import { couldNotAsk, type Quorum } from './quorum.js';
-import { type Header, readBytes, readCall } from './votes.js';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import { type Call, type Hex, revertReason } from './abi.ts';
+import { SharedResults } from './shared-results.ts';
+import { couldNotAsk, type Quorum } from './quorum.ts';
+import { type Header, readBytes, readCall } from './votes.ts';
 
 /** Over twenty times what upstream's contracts need. Fixed, so that all endpoints run the same call. */
 const GAS = `0x${(2_000_000).toString(16)}`;

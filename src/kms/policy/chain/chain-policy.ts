@@ -1,21 +1,21 @@
-import type { ChainConfig } from '../../config/chain-config.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { diagnosed } from '../../../lib/errors/diagnostic.js';
-import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../authorization/app-authorizer.js';
-import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
-import type { Problem } from '../../health/readiness.js';
-import { isAboutEntry } from '../contract-advice.js';
-import type { View } from './block.js';
-import type { Chain, ChainSurroundings } from './chain.js';
-import type { Endpoint } from './endpoint.js';
-import type { PublishedRoot } from './kms-contract.js';
-import { endingPins, refusedPins } from './pin-problems.js';
-import { PublicResults } from './public-results.js';
-import type { DecisionRequest } from './requests.js';
-import type * as Reader from './reader.js';
-import type { ChainReview } from './review.js';
-import { type Agreement, confirmedByAll, type Round } from './round.js';
-import type { Denial } from './verdict.js';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { diagnosed } from '../../../lib/errors/diagnostic.ts';
+import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../authorization/app-authorizer.ts';
+import { SYSTEM_TIMING } from '../../../lib/async/timing.ts';
+import type { Problem } from '../../health/readiness.ts';
+import { isAboutEntry } from '../contract-advice.ts';
+import type { View } from './block.ts';
+import type { Chain, ChainSurroundings } from './chain.ts';
+import type { Endpoint } from './endpoint.ts';
+import type { PublishedRoot } from './kms-contract.ts';
+import { endingPins, refusedPins } from './pin-problems.ts';
+import { PublicResults } from './public-results.ts';
+import type { DecisionRequest } from './requests.ts';
+import type * as Reader from './reader.ts';
+import type { ChainReview } from './review.ts';
+import { type Agreement, confirmedByAll, type Round } from './round.ts';
+import type { Denial } from './verdict.ts';
 
 /** `info`, `appEpoch` and `assertUsable` decide no release, so they are answered as by `forAnybody`. */
 export interface ChainPolicy extends AppAuthorizer {
@@ -62,7 +62,7 @@ export function createChainPolicy(
   let endpoints: readonly Endpoint[] = [];
   let readers: { readonly chain: Chain; readonly publicResults: PublicResults } | undefined;
   const { timing = SYSTEM_TIMING } = surroundings;
-  const loaded = import('./reader.js').then((reader) => {
+  const loaded = import('./reader.ts').then((reader) => {
     const chain = new reader.Chain(config, surroundings);
     endpoints = chain.quorum.endpoints;
     const publicResults = new PublicResults(chain.withAllowances(), () => timing.now(), peerShare < 1);

@@ -1,12 +1,12 @@
-import type { ChainConfig } from '../../config/chain-config.js';
-import { HttpClient } from '../../../http/client/client.js';
-import { SYSTEM_TIMING, type Timing } from '../../../lib/async/timing.js';
-import { Allowance } from './allowance.js';
-import { FAILURE_MS } from './shared-results.js';
-import { Endpoint, type Line } from './endpoint.js';
-import { ChainOutage, Quorum } from './quorum.js';
-import { type Agreement, type Question, Round } from './round.js';
-import { Voter } from './voter.js';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import { HttpClient } from '../../../http/client/client.ts';
+import { SYSTEM_TIMING, type Timing } from '../../../lib/async/timing.ts';
+import { Allowance } from './allowance.ts';
+import { FAILURE_MS } from './shared-results.ts';
+import { Endpoint, type Line } from './endpoint.ts';
+import { ChainOutage, Quorum } from './quorum.ts';
+import { type Agreement, type Question, Round } from './round.ts';
+import { Voter } from './voter.ts';
 
 /** Milliseconds for which a head is used, counted from the request for it. */
 const HEAD_MS = 1_000;

@@ -1,13 +1,13 @@
-import { isCertificateRefused, LookupFailed, NotConnected, NoTunnel } from '../../../http/client/failures.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { Recent } from '../../../lib/async/recent.js';
-import type { ChainConfig } from '../../config/chain-config.js';
-import type { HttpClient } from '../../../http/client/client.js';
-import type { Timing } from '../../../lib/async/timing.js';
-import { type MatchedRequest, matchedResponses } from '../matched-responses.js';
-import { type Access, accessTo, plainWords } from './access.js';
-import type { Allowance } from './allowance.js';
-import { LIMIT_EXCEEDED, NodeBehind, NoVote, rateLimitIn, readQuantity, saidIn } from './votes.js';
+import { isCertificateRefused, LookupFailed, NotConnected, NoTunnel } from '../../../http/client/failures.ts';
+import { messageChain } from '../../../lib/errors/base.ts';
+import { Recent } from '../../../lib/async/recent.ts';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import type { HttpClient } from '../../../http/client/client.ts';
+import type { Timing } from '../../../lib/async/timing.ts';
+import { type MatchedRequest, matchedResponses } from '../matched-responses.ts';
+import { type Access, accessTo, plainWords } from './access.ts';
+import type { Allowance } from './allowance.ts';
+import { LIMIT_EXCEEDED, NodeBehind, NoVote, rateLimitIn, readQuantity, saidIn } from './votes.ts';
 
 /** A block comes with the hashes of all its transactions. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;

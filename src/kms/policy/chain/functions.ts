@@ -1,4 +1,4 @@
-import { contractFunction as view, type Hex } from './abi.js';
+import { contractFunction as view, type Hex } from './abi.ts';
 
 /** Getters of DstackKms (notes/kms.md section 17, notes/epochs.md section 9). */
 export const KMS = {

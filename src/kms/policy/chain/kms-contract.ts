@@ -1,12 +1,12 @@
-import type { SnpTcbRequirement, SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { AuthorizerInfo, CurrentEpochs } from '../../authorization/app-authorizer.js';
-import type { ChainConfig } from '../../config/chain-config.js';
-import { readPublishedMinimum } from '../webhook/webhook-snp-minimum.js';
-import type { Block, View } from './block.js';
-import { APP, KMS } from './functions.js';
-import { EPOCH_TOO_LARGE, MAX_EPOCH } from './requests.js';
-import { couldNotAsk } from './quorum.js';
+import type { SnpTcbRequirement, SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { AuthorizerInfo, CurrentEpochs } from '../../authorization/app-authorizer.ts';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import { readPublishedMinimum } from '../webhook/webhook-snp-minimum.ts';
+import type { Block, View } from './block.ts';
+import { APP, KMS } from './functions.ts';
+import { EPOCH_TOO_LARGE, MAX_EPOCH } from './requests.ts';
+import { couldNotAsk } from './quorum.ts';
 
 // Reads the DstackKms contract. Every function throws what its blocks throw, and `couldNotAsk` for an unusable answer.
 

@@ -1,9 +1,9 @@
 // Pins cannot be edited and the quorum hides a lost vote, so the operator must learn of both while keys still flow.
-import type { ChainConfig } from '../../config/chain-config.js';
-import { pinWarnings } from '../../health/pin-endings.js';
-import type { Problem } from '../../health/readiness.js';
-import type { Line } from './endpoint.js';
-import { diagnosed } from '../../../lib/errors/diagnostic.js';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import { pinWarnings } from '../../health/pin-endings.ts';
+import type { Problem } from '../../health/readiness.ts';
+import type { Line } from './endpoint.ts';
+import { diagnosed } from '../../../lib/errors/diagnostic.ts';
 
 /** @param now milliseconds since the Unix epoch */
 export function endingPins({ providerCas }: ChainConfig, now: number): readonly Problem[] {

@@ -1,7 +1,7 @@
-import { ServiceError } from '../../../lib/errors/service-error.js';
-import { type Allowance, SLOTS, WINDOW_MS } from './allowance.js';
-import type { Chain } from './chain.js';
-import type { Question, Round } from './round.js';
+import { ServiceError } from '../../../lib/errors/service-error.ts';
+import { type Allowance, SLOTS, WINDOW_MS } from './allowance.ts';
+import type { Chain } from './chain.ts';
+import type { Question, Round } from './round.ts';
 
 /** Milliseconds for which blocks are used: normally, after a failure or a refusal, and for a new application. */
 const REUSE_MS = { good: 20_000, bad: 5_000, app: 1_000 };

@@ -1,5 +1,5 @@
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Endpoint } from './endpoint.js';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { Endpoint } from './endpoint.ts';
 
 /** No decision. Callers see the reason. */
 export class ChainOutage extends PolicyError {

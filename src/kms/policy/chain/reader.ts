@@ -1,5 +1,5 @@
 // The parts of the chain policy that need the ABI library, for one `import()`.
-export { Chain } from './chain.js';
+export { Chain } from './chain.ts';
 export {
   appEpoch,
   currentRoot,
@@ -10,6 +10,6 @@ export {
   publishedRoot,
   snpMinimum,
   verifyContract,
-} from './kms-contract.js';
-export { reviewChain } from './review.js';
-export { decide, usesLegacyDeviceIds } from './verdict.js';
+} from './kms-contract.ts';
+export { reviewChain } from './review.ts';
+export { decide, usesLegacyDeviceIds } from './verdict.ts';

@@ -1,6 +1,6 @@
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../authorization/app-authorizer.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../authorization/app-authorizer.ts';
 import {
   type AbiValue,
   type Call,
@@ -10,7 +10,7 @@ import {
   shownReason,
   ZERO_ADDRESS,
   ZERO_HASH,
-} from './abi.js';
+} from './abi.ts';
 
 export interface DecisionRequest {
   readonly as: 'app' | 'kms';

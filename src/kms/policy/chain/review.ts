@@ -1,7 +1,7 @@
-import { settledSoon } from '../../../lib/async/settled-soon.js';
-import type { Chain } from './chain.js';
-import { blockNumbers, verifyContract } from './kms-contract.js';
-import { endingPins } from './pin-problems.js';
+import { settledSoon } from '../../../lib/async/settled-soon.ts';
+import type { Chain } from './chain.ts';
+import { blockNumbers, verifyContract } from './kms-contract.ts';
+import { endingPins } from './pin-problems.ts';
 
 export interface ChainReview {
   readonly summary: string;

@@ -1,9 +1,9 @@
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { View } from './block.js';
-import type { Endpoint } from './endpoint.js';
-import { ChainOutage, type Quorum } from './quorum.js';
-import { SharedResults } from './shared-results.js';
-import { NoVote } from './votes.js';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { View } from './block.ts';
+import type { Endpoint } from './endpoint.ts';
+import { ChainOutage, type Quorum } from './quorum.ts';
+import { SharedResults } from './shared-results.ts';
+import { NoVote } from './votes.ts';
 
 /** What each endpoint is asked, at its own blocks. */
 export interface Question<T> {

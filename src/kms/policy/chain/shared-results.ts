@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../../lib/async/bounded-map.js';
+import { BoundedMap } from '../../../lib/async/bounded-map.ts';
 
 /** Milliseconds for which a failure is the result, so that an outage does not turn every call into a request. */
 export const FAILURE_MS = 200;

@@ -1,7 +1,7 @@
-import { messageChain } from '../../../lib/errors/base.js';
-import type { Log } from '../../../lib/log/log.js';
-import type { Metric } from '../../../lib/metrics/metric.js';
-import type { ChainPolicy } from './chain-policy.js';
+import { messageChain } from '../../../lib/errors/base.ts';
+import type { Log } from '../../../lib/log/log.ts';
+import type { Metric } from '../../../lib/metrics/metric.ts';
+import type { ChainPolicy } from './chain-policy.ts';
 
 const COUNTERS = [
   ['requests', 'dstack_kms_chain_requests_total', 'JSON-RPC requests sent.'],

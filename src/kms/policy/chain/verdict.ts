@@ -1,8 +1,8 @@
-import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
-import type { Authorization } from '../../authorization/app-authorizer.js';
-import type { Block, View } from './block.js';
-import { blockNumbers, type Generation, generationAt, verifyContract } from './kms-contract.js';
-import { type ContractDecision, epochCall, oldCall, type DecisionRequest } from './requests.js';
+import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.ts';
+import type { Authorization } from '../../authorization/app-authorizer.ts';
+import type { Block, View } from './block.ts';
+import { blockNumbers, type Generation, generationAt, verifyContract } from './kms-contract.ts';
+import { type ContractDecision, epochCall, oldCall, type DecisionRequest } from './requests.ts';
 
 export interface Denial {
   readonly isAllowed: false;

@@ -1,8 +1,8 @@
-import { BoundedMap } from '../../../lib/async/bounded-map.js';
-import type { ChainConfig } from '../../config/chain-config.js';
-import { Block, type View, type Witness } from './block.js';
-import type { Endpoint } from './endpoint.js';
-import { type Header, NoVote, readHeader } from './votes.js';
+import { BoundedMap } from '../../../lib/async/bounded-map.ts';
+import type { ChainConfig } from '../../config/chain-config.ts';
+import { Block, type View, type Witness } from './block.ts';
+import type { Endpoint } from './endpoint.ts';
+import { type Header, NoVote, readHeader } from './votes.ts';
 
 /** One endpoint, read at its own blocks (spec/chain.md section 2.1). Methods throw NoVote, and so do those of its blocks. */
 export class Voter {

@@ -1,6 +1,6 @@
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
-import type { Hex } from './abi.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { parseIfJson } from '../../../lib/encoding/json-limits.ts';
+import type { Hex } from './abi.ts';
 
 /** Why an endpoint has no vote. The message never quotes the endpoint, whose texts may repeat its access key. */
 export class NoVote extends Error {

@@ -1,4 +1,4 @@
-import type { FileFault } from '../../../lib/config/watched-json-file.js';
+import type { FileFault } from '../../../lib/config/watched-json-file.ts';
 
 /** What is wrong with a file, without its path or content. Each text follows the file's name. */
 export const FAULT_WORDS: Readonly<Record<FileFault, string>> = {

@@ -1,14 +1,14 @@
-import { acceptsStatus } from '../../../attestation/dcap/tcb-status.js';
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { perObject } from '../../../lib/async/per-object.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { PolicyChange } from '../../authorization/app-authorizer.js';
-import { gpuDenialReasons } from './gpu-denial-reasons.js';
-import { platformDenialReasons } from './platform-denial-reasons.js';
-import type { DenialReason } from '../denial-reason.js';
-import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
-import type { DeviceRules } from './policy-review.js';
+import { acceptsStatus } from '../../../attestation/dcap/tcb-status.ts';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { PolicyChange } from '../../authorization/app-authorizer.ts';
+import { gpuDenialReasons } from './gpu-denial-reasons.ts';
+import { platformDenialReasons } from './platform-denial-reasons.ts';
+import type { DenialReason } from '../denial-reason.ts';
+import type { AppRules, GeneralRules, KmsRules } from './policy-format.ts';
+import type { DeviceRules } from './policy-review.ts';
 
 const HAS_LEAKED = 'compose hash not allowed: this version had keys that leaked';
 

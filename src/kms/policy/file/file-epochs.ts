@@ -1,9 +1,9 @@
-import { perObject } from '../../../lib/async/per-object.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Authorization, CurrentEpochs, WantedEpochs } from '../../authorization/app-authorizer.js';
-import { rootEpochHash } from '../../keys/keyring.js';
-import type { AppRules, GeneralRules, PolicyParts } from './policy-format.js';
-import { oldestStay } from './stays.js';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { Authorization, CurrentEpochs, WantedEpochs } from '../../authorization/app-authorizer.ts';
+import { rootEpochHash } from '../../keys/keyring.ts';
+import type { AppRules, GeneralRules, PolicyParts } from './policy-format.ts';
+import { oldestStay } from './stays.ts';
 
 type RootEpochs = Omit<CurrentEpochs, 'appEpoch'>;
 

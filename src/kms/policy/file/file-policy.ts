@@ -1,7 +1,7 @@
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { allowedPlatforms } from '../../../attestation/platform-rules.js';
-import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { allowedPlatforms } from '../../../attestation/platform-rules.ts';
+import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.ts';
+import { namingFields, PolicyError } from '../../../lib/errors/policy-error.ts';
 import type {
   AppAuthorizer,
   Authorization,
@@ -11,16 +11,16 @@ import type {
   KmsOperation,
   PolicyAdvice,
   WantedEpochs,
-} from '../../authorization/app-authorizer.js';
-import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
-import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
-import { uncontestedNames } from './identity-names.js';
-import { defaultPlatformReasons, enclaveImageReasons } from './platform-denial-reasons.js';
-import { policyDigest } from './policy-digest.js';
-import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
-import type { Revision } from '../../authorization/revision.js';
-import type { SignOfRoot } from '../sign-of-root.js';
-import { oldestStay } from './stays.js';
+} from '../../authorization/app-authorizer.ts';
+import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.ts';
+import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.ts';
+import { uncontestedNames } from './identity-names.ts';
+import { defaultPlatformReasons, enclaveImageReasons } from './platform-denial-reasons.ts';
+import { policyDigest } from './policy-digest.ts';
+import { type AppRules, malformedFields, type PolicyParts } from './policy-format.ts';
+import type { Revision } from '../../authorization/revision.ts';
+import type { SignOfRoot } from '../sign-of-root.ts';
+import { oldestStay } from './stays.ts';
 
 /** A policy file, or one reading of it. */
 export interface PolicySource {

@@ -1,11 +1,11 @@
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import type { GpusAtBoot } from '../../../attestation/evidence/measured-events.js';
-import { DRIVER_VERSION, isAtLeast, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
-import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.js';
-import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import type { PolicyChange } from '../../authorization/app-authorizer.js';
-import type { DenialReason } from '../denial-reason.js';
-import type { AppRules } from './policy-format.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import type { GpusAtBoot } from '../../../attestation/evidence/measured-events.ts';
+import { DRIVER_VERSION, isAtLeast, VBIOS_VERSION } from '../../../attestation/gpu/versions.ts';
+import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.ts';
+import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import type { PolicyChange } from '../../authorization/app-authorizer.ts';
+import type { DenialReason } from '../denial-reason.ts';
+import type { AppRules } from './policy-format.ts';
 
 const MEASURING: ReadonlySet<TeeVariant> = new Set(['dstack-tdx', 'dstack-gcp-tdx', 'dstack-aws-nitro-tpm']);
 

@@ -1,5 +1,5 @@
-import { perObject } from '../../../lib/async/per-object.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
 
 /** Entries of a policy file by application id; a text stands for a malformed one. */
 type Apps = ReadonlyMap<string, { readonly identityNames: readonly string[] } | string>;

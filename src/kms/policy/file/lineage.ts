@@ -1,6 +1,6 @@
 // The member `lineage` of a policy names its last revisions. So edits of an old copy do not pass for the lost ones.
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import type { Revision } from '../../authorization/revision.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import type { Revision } from '../../authorization/revision.ts';
 
 const MAX_ENTRIES = 64;
 /** Hex digits of a hash. They tell accidents apart, and guard against nobody who edits the file. */

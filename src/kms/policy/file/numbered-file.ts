@@ -1,6 +1,6 @@
-import type { Format, WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
-import { PolicyWentBack } from '../../../lib/errors/policy-error.js';
-import type { Log } from '../../../lib/log/log.js';
+import type { Format, WatchedJsonFile } from '../../../lib/config/watched-json-file.ts';
+import { PolicyWentBack } from '../../../lib/errors/policy-error.ts';
+import type { Log } from '../../../lib/log/log.ts';
 import {
   goesBack,
   lackOf,
@@ -8,9 +8,9 @@ import {
   withLostRevision,
   type Revision,
   revisionOf,
-} from '../../authorization/revision.js';
-import { mayDescendFrom } from './lineage.js';
-import type { PolicyParts } from './policy-format.js';
+} from '../../authorization/revision.ts';
+import { mayDescendFrom } from './lineage.ts';
+import type { PolicyParts } from './policy-format.ts';
 
 /** A policy file that only goes forward while this process runs. One that goes back counts as a file that cannot be used. */
 export class NumberedFile {

@@ -1,11 +1,11 @@
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.js';
-import { type Platform, platformOf } from '../../../attestation/tee-variant.js';
-import { perObject } from '../../../lib/async/per-object.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { diagnosed } from '../../../lib/errors/diagnostic.js';
-import type { DenialReason } from '../denial-reason.js';
-import type { PolicyParts } from './policy-format.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.ts';
+import { type Platform, platformOf } from '../../../attestation/tee-variant.ts';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { diagnosed } from '../../../lib/errors/diagnostic.ts';
+import type { DenialReason } from '../denial-reason.ts';
+import type { PolicyParts } from './policy-format.ts';
 
 type Apps = NonNullable<PolicyParts['apps']>;
 

@@ -1,10 +1,10 @@
-import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.js';
-import { perObject } from '../../../lib/async/per-object.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { type AppRules, linesOfApp, POLICY_FORMAT, type PolicyParts } from './policy-format.js';
-import type { DeviceRules } from './policy-review.js';
-import { oldestStay } from './stays.js';
+import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.ts';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex } from '../../../lib/encoding/hex.ts';
+import { type AppRules, linesOfApp, POLICY_FORMAT, type PolicyParts } from './policy-format.ts';
+import type { DeviceRules } from './policy-review.ts';
+import { oldestStay } from './stays.ts';
 
 type Apps = NonNullable<PolicyParts['apps']>;
 

@@ -1,17 +1,17 @@
 import { z } from 'zod';
-import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
-import { hasProjectsWithoutGcp, type PlatformRules } from '../../../attestation/platform-rules.js';
-import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
-import { perObject } from '../../../lib/async/per-object.js';
-import { hexValue } from '../../../lib/config/values.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
-import { gcpProjectList, platformList } from '../../config/platform-values.js';
-import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
-import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.js';
+import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions.ts';
+import { hasProjectsWithoutGcp, type PlatformRules } from '../../../attestation/platform-rules.ts';
+import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.ts';
+import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.ts';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { hexValue } from '../../../lib/config/values.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { hex as bytesToHex } from '../../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
+import { gcpProjectList, platformList } from '../../config/platform-values.ts';
+import { contestedNameProblems, noteMalformedEntry } from './identity-names.ts';
+import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.ts';
 import {
   type DeviceRules,
   deviceWarnings,
@@ -21,11 +21,11 @@ import {
   platformWarnings,
   revisionProblems,
   statusProblems,
-} from './policy-review.js';
-import type { Format } from '../../../lib/config/watched-json-file.js';
-import { EntryMemory } from './entry-memory.js';
-import { linesOf, withoutSharedEntries } from './policy-lines.js';
-import { noteUnreadableStay } from './stays.js';
+} from './policy-review.ts';
+import type { Format } from '../../../lib/config/watched-json-file.ts';
+import { EntryMemory } from './entry-memory.ts';
+import { linesOf, withoutSharedEntries } from './policy-lines.ts';
+import { noteUnreadableStay } from './stays.ts';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 /** Hex with or without 0x in either case, compared without and in lower case. */

@@ -1,18 +1,18 @@
-import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
+import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.ts';
 import {
   SHARED_ENCLAVE_DEVICE_ID,
   SHARED_ENCLAVE_DEVICE_WARNING,
-} from '../../../attestation/evidence/legacy-device-id.js';
-import type { PlatformRules } from '../../../attestation/platform-rules.js';
-import { duplicateProblem } from '../../../lib/config/json-problems.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { readEnum } from '../../../lib/encoding/enum.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import type { DuplicateKey } from '../../../lib/encoding/json.js';
-import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
-import { MAX_REVISION, readRevision, revisionNumber } from '../../authorization/revision.js';
-import { isLineage } from './lineage.js';
+} from '../../../attestation/evidence/legacy-device-id.ts';
+import type { PlatformRules } from '../../../attestation/platform-rules.ts';
+import { duplicateProblem } from '../../../lib/config/json-problems.ts';
+import { sha256 } from '../../../lib/crypto/sha256.ts';
+import { readEnum } from '../../../lib/encoding/enum.ts';
+import { hex, readHex } from '../../../lib/encoding/hex.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import type { DuplicateKey } from '../../../lib/encoding/json.ts';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.ts';
+import { MAX_REVISION, readRevision, revisionNumber } from '../../authorization/revision.ts';
+import { isLineage } from './lineage.ts';
 
 // Problems and surprises in a policy file that its schema does not find.
 

@@ -1,6 +1,6 @@
-import { perObject } from '../../../lib/async/per-object.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import type { CurrentRoot } from '../../authorization/app-authorizer.js';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import type { CurrentRoot } from '../../authorization/app-authorizer.ts';
 
 type Apps = ReadonlyMap<string, { readonly rootEpoch?: number | undefined } | string>;
 

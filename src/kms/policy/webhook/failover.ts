@@ -1,8 +1,8 @@
 // One URL may stand for several instances of a policy service: docs/design/serving.md, "Sick servers".
-import type { HttpRequest, HttpResponse } from '../../../http/client/client.js';
-import { isOutage } from '../../../http/client/rate-limit.js';
-import { concernsIn } from './service-concerns.js';
-import { hasFileCalls } from './webhook-calls.js';
+import type { HttpRequest, HttpResponse } from '../../../http/client/client.ts';
+import { isOutage } from '../../../http/client/rate-limit.ts';
+import { concernsIn } from './service-concerns.ts';
+import { hasFileCalls } from './webhook-calls.ts';
 
 const ATTEMPTS = 4;
 /** From a request that all attempts have failed until the next answer, so that an outage of all does not multiply the load. */

@@ -1,17 +1,17 @@
 // The calls that only `dstack policy serve` has. They carry all that a policy file decides by, and all that it answers.
 import { z } from 'zod';
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { perObject } from '../../../lib/async/per-object.js';
-import { hexText } from '../../../lib/config/values.js';
-import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Authorization, PolicyAdvice, WantedEpochs } from '../../authorization/app-authorizer.js';
-import type { SignOfRoot } from '../sign-of-root.js';
-import { defaultPlatformReasons } from '../file/platform-denial-reasons.js';
-import { concernsIn } from './service-concerns.js';
-import { SharedRequests } from './shared-requests.js';
-import { epoch, extensions, hasFileCalls } from './webhook-calls.js';
-import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { perObject } from '../../../lib/async/per-object.ts';
+import { hexText } from '../../../lib/config/values.ts';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.ts';
+import { namingFields, PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { Authorization, PolicyAdvice, WantedEpochs } from '../../authorization/app-authorizer.ts';
+import type { SignOfRoot } from '../sign-of-root.ts';
+import { defaultPlatformReasons } from '../file/platform-denial-reasons.ts';
+import { concernsIn } from './service-concerns.ts';
+import { SharedRequests } from './shared-requests.ts';
+import { epoch, extensions, hasFileCalls } from './webhook-calls.ts';
+import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.ts';
 
 const roots = z.strictObject({
   rootEpoch: epoch,

@@ -1,8 +1,8 @@
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { HttpClient } from '../../../http/client/client.js';
-import { Failover } from './failover.js';
-import { webhookAddress } from './webhook-address.js';
+import { parseIfJson } from '../../../lib/encoding/json-limits.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { HttpClient } from '../../../http/client/client.ts';
+import { Failover } from './failover.ts';
+import { webhookAddress } from './webhook-address.ts';
 
 const PROBE_MS = 5_000;
 const MAX_RESPONSE_BYTES = 64 * 1024;

@@ -1,12 +1,12 @@
 // `dstack policy serve` names its own troubles in every answer, so a KMS learns of them without another request. They
 // are codes, because anybody may call that service.
 import { z } from 'zod';
-import type { FileFault } from '../../../lib/config/watched-json-file.js';
-import { FAULT_WORDS } from '../file/fault-words.js';
-import type { EndingKind, EndingState } from '../../../lib/x509/ending.js';
-import type { Problem } from '../../health/readiness.js';
-import { rememberedIn, withLostRevision } from '../../authorization/revision.js';
-import { diagnosed } from '../../../lib/errors/diagnostic.js';
+import type { FileFault } from '../../../lib/config/watched-json-file.ts';
+import { FAULT_WORDS } from '../file/fault-words.ts';
+import type { EndingKind, EndingState } from '../../../lib/x509/ending.ts';
+import type { Problem } from '../../health/readiness.ts';
+import { rememberedIn, withLostRevision } from '../../authorization/revision.ts';
+import { diagnosed } from '../../../lib/errors/diagnostic.ts';
 
 /** What ends at the service, with the beginning of its codes. */
 export const ENDING_SUBJECTS = {

@@ -1,4 +1,4 @@
-import { withTimeLimit } from '../../../lib/async/time-limit.js';
+import { withTimeLimit } from '../../../lib/async/time-limit.ts';
 
 /** Milliseconds for which an unanswered request delays the next identical one. */
 const PATIENCE_MS = 1_000;

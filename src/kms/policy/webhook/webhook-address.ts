@@ -1,5 +1,5 @@
 import { unescape } from 'node:querystring';
-import { addressOf } from '../../../http/client/failures.js';
+import { addressOf } from '../../../http/client/failures.ts';
 
 /** Address of a policy service. Keeps the secrets of its URL out of logs. */
 export interface WebhookAddress {

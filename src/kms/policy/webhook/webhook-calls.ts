@@ -1,9 +1,9 @@
 import { z } from 'zod';
-import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-info.js';
-import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
-import { hexText } from '../../../lib/config/values.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import type { AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../authorization/app-authorizer.js';
+import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-info.ts';
+import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.ts';
+import { hexText } from '../../../lib/config/values.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import type { AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../authorization/app-authorizer.ts';
 
 /** The response to either generation of calls. */
 export interface Decision extends Authorization {

@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
-import { HttpClient } from '../../../http/client/client.js';
-import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { namingFields, PolicyError } from '../../../lib/errors/policy-error.ts';
+import { HttpClient } from '../../../http/client/client.ts';
+import { type MatchedResponse, matchedResponses } from '../matched-responses.ts';
 import {
   NO_REVISION,
   rememberedIn,
@@ -11,13 +11,13 @@ import {
   revisionSchema,
   SEEN_HEADER,
   writeRevision,
-} from '../../authorization/revision.js';
-import type { OfferedRevision, SeenRevision } from '../seen-revision.js';
-import { type AttemptOptions, Failover } from './failover.js';
-import { shownText } from './shown-text.js';
-import { webhookAddress } from './webhook-address.js';
-import { hasFileCalls, malformedExtensions, REQUEST_ID } from './webhook-calls.js';
-import { traceHeaders } from '../../../lib/log/trace.js';
+} from '../../authorization/revision.ts';
+import type { OfferedRevision, SeenRevision } from '../seen-revision.ts';
+import { type AttemptOptions, Failover } from './failover.ts';
+import { shownText } from './shown-text.ts';
+import { webhookAddress } from './webhook-address.ts';
+import { hasFileCalls, malformedExtensions, REQUEST_ID } from './webhook-calls.ts';
+import { traceHeaders } from '../../../lib/log/trace.ts';
 
 const MAX_RESPONSE_BYTES = 64 * 1024;
 /** Characters of a bad response that are kept for the log. */

@@ -1,8 +1,8 @@
-import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { SharedRequests } from './shared-requests.js';
-import { authorizeResponse, authorizeCall, bootAuthResponse, type Decision, hasFileCalls } from './webhook-calls.js';
-import type { WebhookResponse, WebhookExchange } from './webhook-exchange.js';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import { SharedRequests } from './shared-requests.ts';
+import { authorizeResponse, authorizeCall, bootAuthResponse, type Decision, hasFileCalls } from './webhook-calls.ts';
+import type { WebhookResponse, WebhookExchange } from './webhook-exchange.ts';
 
 /** Calls for a decision: those since dstack 0.6.4, which know launch tickets, and those before. */
 export type WebhookGeneration = 'authorize' | 'bootAuth';

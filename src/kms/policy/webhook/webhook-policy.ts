@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import { z } from 'zod';
-import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
-import { hexText } from '../../../lib/config/values.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.ts';
+import { hexText } from '../../../lib/config/values.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
 import type {
   AppAuthorizer,
   AppOperation,
@@ -10,19 +10,19 @@ import type {
   KeyNames,
   KmsOperation,
   WantedEpochs,
-} from '../../authorization/app-authorizer.js';
-import { boundedAppEpochs } from '../app-epochs.js';
-import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
-import type { SeenRevision } from '../seen-revision.js';
-import type { SignOfRoot } from '../sign-of-root.js';
-import type { Failover } from './failover.js';
-import { FileCalls, fileRootsResponse, signOfRootIn } from './file-calls.js';
-import { SharedRequests } from './shared-requests.js';
-import { withOriginsOnly } from './shown-text.js';
-import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse, hasFileCalls } from './webhook-calls.js';
-import { createWebhookExchange, withRevision } from './webhook-exchange.js';
-import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
-import { publishedSnpMinimum } from './webhook-snp-minimum.js';
+} from '../../authorization/app-authorizer.ts';
+import { boundedAppEpochs } from '../app-epochs.ts';
+import { contractAdvice, type RefusedEpochs } from '../contract-advice.ts';
+import type { SeenRevision } from '../seen-revision.ts';
+import type { SignOfRoot } from '../sign-of-root.ts';
+import type { Failover } from './failover.ts';
+import { FileCalls, fileRootsResponse, signOfRootIn } from './file-calls.ts';
+import { SharedRequests } from './shared-requests.ts';
+import { withOriginsOnly } from './shown-text.ts';
+import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse, hasFileCalls } from './webhook-calls.ts';
+import { createWebhookExchange, withRevision } from './webhook-exchange.ts';
+import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.ts';
+import { publishedSnpMinimum } from './webhook-snp-minimum.ts';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 

@@ -1,11 +1,11 @@
 import { z } from 'zod';
-import { readSnpTcbRequirements, type SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { Recent } from '../../../lib/async/recent.js';
-import { readJson } from '../../../lib/encoding/json.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { readOrThrow } from '../../../lib/errors/format-error.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { WebhookResponse, WebhookExchange } from './webhook-exchange.js';
+import { readSnpTcbRequirements, type SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.ts';
+import { Recent } from '../../../lib/async/recent.ts';
+import { readJson } from '../../../lib/encoding/json.ts';
+import { isJsonObject } from '../../../lib/encoding/json-fields.ts';
+import { readOrThrow } from '../../../lib/errors/format-error.ts';
+import { PolicyError } from '../../../lib/errors/policy-error.ts';
+import type { WebhookResponse, WebhookExchange } from './webhook-exchange.ts';
 
 const KEPT_MS = 1_000;
 const published = z.object({ requirements: z.string() });

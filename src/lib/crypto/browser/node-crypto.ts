@@ -4,9 +4,9 @@ import { Buffer } from 'node:buffer';
 import { p256, p384 } from '@noble/curves/nist.js';
 import { sha256, sha384, sha512 } from '@noble/hashes/sha2.js';
 import { sha3_256, sha3_384, sha3_512 } from '@noble/hashes/sha3.js';
-import { children, DerError, type DerNode, expectTag, readDer, TAG } from '../../encoding/der.js';
-import { orNull } from '../../errors/base.js';
-import { bitLength, type RsaHash, type RsaKey, toBigInt, verifyPkcs1, verifyPss } from './rsa.js';
+import { children, DerError, type DerNode, expectTag, readDer, TAG } from '../../encoding/der.ts';
+import { orNull } from '../../errors/base.ts';
+import { bitLength, type RsaHash, type RsaKey, toBigInt, verifyPkcs1, verifyPss } from './rsa.ts';
 
 const HASHES = {
   sha256,

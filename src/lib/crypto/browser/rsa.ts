@@ -1,6 +1,6 @@
 // RSA signature verification (RFC 8017) for browsers, whose own works on promises only. It handles public data, so its
 // running time may depend on them.
-import { equalBytes } from '../../encoding/bytes.js';
+import { equalBytes } from '../../encoding/bytes.ts';
 
 export interface RsaKey {
   readonly n: bigint;

@@ -1,7 +1,7 @@
-import { shortQuote } from '../../encoding/printable.js';
-import { FormatError, readOrThrow } from '../../errors/format-error.js';
-import { parseValueRule, type ValueRule } from './value-rule.js';
-import { isVariableName, type Variables } from './variables.js';
+import { shortQuote } from '../../encoding/printable.ts';
+import { FormatError, readOrThrow } from '../../errors/format-error.ts';
+import { parseValueRule, type ValueRule } from './value-rule.ts';
+import { isVariableName, type Variables } from './variables.ts';
 
 // An entry of `allowed_envs` is `NAME`, or `NAME: rule` (notes/guest-agent.md section 14).
 

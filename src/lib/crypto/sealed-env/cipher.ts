@@ -1,8 +1,8 @@
 import { createCipheriv, createDecipheriv, createPublicKey, diffieHellman, randomBytes } from 'node:crypto';
 import { AEAD_AES_256_GCM, CipherSuite, KDF_HKDF_SHA256, KEM_DHKEM_X25519_HKDF_SHA256 } from 'hpke';
-import { rawPrivateKey } from '../raw-private-key.js';
-import { x25519PublicKey } from '../x25519.js';
-import { type Envelope, IV_BYTES, type SealedEpochs, TAG_BYTES } from './envelope.js';
+import { rawPrivateKey } from '../raw-private-key.ts';
+import { x25519PublicKey } from '../x25519.ts';
+import { type Envelope, IV_BYTES, type SealedEpochs, TAG_BYTES } from './envelope.ts';
 
 const suite = new CipherSuite(KEM_DHKEM_X25519_HKDF_SHA256, KDF_HKDF_SHA256, AEAD_AES_256_GCM);
 

@@ -1,10 +1,10 @@
-import { parseBase64 } from '../../encoding/base64.js';
-import { parseHex } from '../../encoding/hex.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { decodeText } from '../../encoding/text.js';
-import { FormatError, tryRead } from '../../errors/format-error.js';
-import { diagnosed } from '../../errors/diagnostic.js';
+import { parseBase64 } from '../../encoding/base64.ts';
+import { parseHex } from '../../encoding/hex.ts';
+import { JsonFields } from '../../encoding/json-fields.ts';
+import { readJson } from '../../encoding/json.ts';
+import { decodeText } from '../../encoding/text.ts';
+import { FormatError, tryRead } from '../../errors/format-error.ts';
+import { diagnosed } from '../../errors/diagnostic.ts';
 
 export interface SealedEpochs {
   readonly rootEpoch: number;

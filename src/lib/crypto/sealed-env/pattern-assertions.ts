@@ -1,6 +1,6 @@
 // The parts of a pattern that match a position.
-import { wordCharacter } from './pattern-characters.js';
-import type { PatternText } from './pattern-text.js';
+import { wordCharacter } from './pattern-characters.ts';
+import type { PatternText } from './pattern-text.ts';
 
 /** Takes the characters before and after the position; "" at an end of the value. */
 export type Assertion = (before: string, after: string) => boolean;

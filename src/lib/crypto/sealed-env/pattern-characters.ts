@@ -1,7 +1,7 @@
 // The parts of a pattern that match one character. Each becomes a class in JavaScript's syntax with the flag `v`.
-import { shortQuote } from '../../encoding/printable.js';
-import { FormatError } from '../../errors/format-error.js';
-import type { PatternText } from './pattern-text.js';
+import { shortQuote } from '../../encoding/printable.ts';
+import { FormatError } from '../../errors/format-error.ts';
+import type { PatternText } from './pattern-text.ts';
 
 /** A symmetric difference repeats its operands, so a chain of them grows exponentially. */
 const MAX_CLASS_LENGTH = 100_000;

@@ -1,5 +1,5 @@
-import { shortQuote } from '../../encoding/printable.js';
-import { FormatError } from '../../errors/format-error.js';
+import { shortQuote } from '../../encoding/printable.ts';
+import { FormatError } from '../../errors/format-error.ts';
 
 const MAX_DEPTH = 32;
 

@@ -1,7 +1,7 @@
-import { FormatError } from '../../errors/format-error.js';
-import { type Assertion, readAssertion } from './pattern-assertions.js';
-import { readCharacters } from './pattern-characters.js';
-import { PatternText } from './pattern-text.js';
+import { FormatError } from '../../errors/format-error.ts';
+import { type Assertion, readAssertion } from './pattern-assertions.ts';
+import { readCharacters } from './pattern-characters.ts';
+import { PatternText } from './pattern-text.ts';
 
 // Regular expressions in the syntax of Rust's `regex` crate. Anybody can seal a value, so the work for a match must be
 // bounded: JavaScript's engine backtracks, and the crate itself can take seconds for a long value. So JavaScript only tests

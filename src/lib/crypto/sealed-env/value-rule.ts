@@ -1,6 +1,6 @@
-import { shortQuote } from '../../encoding/printable.js';
-import { FormatError } from '../../errors/format-error.js';
-import { compilePattern } from './pattern.js';
+import { shortQuote } from '../../encoding/printable.ts';
+import { FormatError } from '../../errors/format-error.ts';
+import { compilePattern } from './pattern.ts';
 
 // What follows the colon in an entry of `allowed_envs` (notes/guest-agent.md section 14).
 

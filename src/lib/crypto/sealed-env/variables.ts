@@ -1,7 +1,7 @@
-import { JsonFields } from '../../encoding/json-fields.js';
-import { parseBoundedJson } from '../../encoding/json-limits.js';
-import { utf8 } from '../../encoding/utf8.js';
-import { FormatError } from '../../errors/format-error.js';
+import { JsonFields } from '../../encoding/json-fields.ts';
+import { parseBoundedJson } from '../../encoding/json-limits.ts';
+import { utf8 } from '../../encoding/utf8.ts';
+import { FormatError } from '../../errors/format-error.ts';
 
 // The plaintext of both formats, with the limits of notes/guest-agent.md section 14.
 

@@ -1,11 +1,11 @@
 import { crc32 } from 'node:zlib';
 import { expect, it } from 'vitest';
-import { ByteSource } from '../../../../src/attestation/launch/image-files/byte-source.js';
-import { gcpRegisters, readGcpDisk } from '../../../../src/attestation/launch/image-files/gcp-disk.js';
-import { smallDisk } from '../../../support/images/small-disk.js';
-import { plainAuthenticode, ukiOnDisk } from '../../../support/images/small-uki.js';
-import { refusedWith } from '../../../support/refused-with.js';
-import { unhex, vectorJson } from '../../../support/vectors.js';
+import { ByteSource } from '../../../../src/attestation/launch/image-files/byte-source.ts';
+import { gcpRegisters, readGcpDisk } from '../../../../src/attestation/launch/image-files/gcp-disk.ts';
+import { smallDisk } from '../../../support/images/small-disk.ts';
+import { plainAuthenticode, ukiOnDisk } from '../../../support/images/small-uki.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
+import { unhex, vectorJson } from '../../../support/vectors.ts';
 
 const DIGEST = unhex(plainAuthenticode(ukiOnDisk()));
 const EXPECTED = vectorJson<{ readonly rtmr2: string }>('images/gcp/fat12.json');

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { ByteSource } from '../../../../src/attestation/launch/image-files/byte-source.js';
-import { EfiProgram } from '../../../../src/attestation/launch/image-files/efi-program.js';
-import { stubEvents } from '../../../../src/attestation/launch/image-files/systemd-stub.js';
-import { sha384 } from '../../../../src/attestation/launch/sha384.js';
+import { ByteSource } from '../../../../src/attestation/launch/image-files/byte-source.ts';
+import { EfiProgram } from '../../../../src/attestation/launch/image-files/efi-program.ts';
+import { stubEvents } from '../../../../src/attestation/launch/image-files/systemd-stub.ts';
+import { sha384 } from '../../../../src/attestation/launch/sha384.ts';
 import {
   PE,
   peFile,
@@ -10,9 +10,9 @@ import {
   type SectionOf,
   SMALL_KERNEL,
   smallUki,
-} from '../../../support/images/small-uki.js';
-import { refusedWith } from '../../../support/refused-with.js';
-import { hex, unhex } from '../../../support/vectors.js';
+} from '../../../support/images/small-uki.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 const LINUX: SectionOf = ['.linux', SMALL_KERNEL];
 const OF_256 = '.linux .osrel .cmdline .initrd .ucode .splash .dtb .uname .sbat .pcrpkey'.split(' ');

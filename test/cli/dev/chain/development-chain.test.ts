@@ -1,8 +1,8 @@
-import { DevelopmentChain } from '../../../../src/cli/dev/chain/development-chain.js';
+import { DevelopmentChain } from '../../../../src/cli/dev/chain/development-chain.ts';
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { listening } from '../../../support/cli/doctor.js';
+import { listening } from '../../../support/cli/doctor.ts';
 
 it('has the bytecode of the present sources (`npm run contracts`)', () => {
   const folder = new URL('../../../../contracts/', import.meta.url);

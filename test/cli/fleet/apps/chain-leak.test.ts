@@ -1,8 +1,8 @@
 // The versions of applications when a leaked root is replaced under a Safe and a timelock.
 import { globSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
-import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
-import { APP } from '../../../support/fleet/operator.js';
+import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.ts';
+import { APP } from '../../../support/fleet/operator.ts';
 
 vi.setConfig({ testTimeout: 400_000 });
 const fleet = await startFleetOnChain();

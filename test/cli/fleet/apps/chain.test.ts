@@ -2,11 +2,11 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { readChanges, saveChanges } from '../../../../src/cli/fleet/folder/changes.js';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { epochCall } from '../../../../src/kms/policy/chain/requests.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { DELAY_SECONDS, startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
+import { readChanges, saveChanges } from '../../../../src/cli/fleet/folder/changes.ts';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { epochCall } from '../../../../src/kms/policy/chain/requests.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { DELAY_SECONDS, startFleetOnChain } from '../../../support/fleet/fleet-on-chain.ts';
 
 vi.setConfig({ testTimeout: 400_000 });
 const fleet = await startFleetOnChain();

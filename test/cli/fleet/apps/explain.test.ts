@@ -2,11 +2,11 @@
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import { trustedRoots } from '../../../../src/cli/shared/fleet-folder/roots.js';
-import { type AbiValue, contractFunction, type Hex } from '../../../../src/kms/policy/chain/abi.js';
-import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
-import { eifOf } from '../../../support/machine/cloud/laptop/eif.js';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.ts';
+import { trustedRoots } from '../../../../src/cli/shared/fleet-folder/roots.ts';
+import { type AbiValue, contractFunction, type Hex } from '../../../../src/kms/policy/chain/abi.ts';
+import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.ts';
+import { eifOf } from '../../../support/machine/cloud/laptop/eif.ts';
 
 vi.setConfig({ testTimeout: 400_000 });
 const { practice, node, governance, workloads, importFile, explain, finish } = await startFleetOnChain();

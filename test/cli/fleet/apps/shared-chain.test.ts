@@ -4,10 +4,10 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { DSTACK } from '../../../support/bin/command.js';
-import { colleagueOf } from '../../../support/fleet/colleague.js';
-import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
-import { requireProgram } from '../../../support/require-program.js';
+import { DSTACK } from '../../../support/bin/command.ts';
+import { colleagueOf } from '../../../support/fleet/colleague.ts';
+import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.ts';
+import { requireProgram } from '../../../support/require-program.ts';
 
 vi.setConfig({ testTimeout: 600_000 });
 const fleet = await startFleetOnChain();

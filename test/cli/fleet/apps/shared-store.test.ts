@@ -3,15 +3,15 @@ import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, writeFi
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
-import { lastBackup } from '../../../../src/cli/fleet/folder/backups.js';
-import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.js';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { colleagueOf } from '../../../support/fleet/colleague.js';
-import { Operator } from '../../../support/fleet/operator.js';
-import { startPractice } from '../../../support/fleet/practice.js';
-import { Workloads } from '../../../support/fleet/workloads.js';
-import { requireProgram } from '../../../support/require-program.js';
+import { lastBackup } from '../../../../src/cli/fleet/folder/backups.ts';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.ts';
+import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.ts';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { colleagueOf } from '../../../support/fleet/colleague.ts';
+import { Operator } from '../../../support/fleet/operator.ts';
+import { startPractice } from '../../../support/fleet/practice.ts';
+import { Workloads } from '../../../support/fleet/workloads.ts';
+import { requireProgram } from '../../../support/require-program.ts';
 
 vi.setConfig({ testTimeout: 600_000 });
 const practice = await startPractice('new file');

@@ -3,10 +3,10 @@ import { appendFileSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
-import { dstack } from '../../../support/bin/run-dstack.js';
-import { APP, Operator } from '../../../support/fleet/operator.js';
-import { startPractice } from '../../../support/fleet/practice.js';
-import { Workloads } from '../../../support/fleet/workloads.js';
+import { dstack } from '../../../support/bin/run-dstack.ts';
+import { APP, Operator } from '../../../support/fleet/operator.ts';
+import { startPractice } from '../../../support/fleet/practice.ts';
+import { Workloads } from '../../../support/fleet/workloads.ts';
 
 vi.setConfig({ testTimeout: 400_000 });
 const practice = await startPractice('new file');

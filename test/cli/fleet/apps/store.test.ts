@@ -2,10 +2,10 @@
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
-import { readApps } from '../../../../src/cli/fleet/folder/apps.js';
-import { APP, Operator } from '../../../support/fleet/operator.js';
-import { startPractice } from '../../../support/fleet/practice.js';
-import { Workloads } from '../../../support/fleet/workloads.js';
+import { readApps } from '../../../../src/cli/fleet/folder/apps.ts';
+import { APP, Operator } from '../../../support/fleet/operator.ts';
+import { startPractice } from '../../../support/fleet/practice.ts';
+import { Workloads } from '../../../support/fleet/workloads.ts';
 
 vi.setConfig({ testTimeout: 400_000 });
 const practice = await startPractice('new file');

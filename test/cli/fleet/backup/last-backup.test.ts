@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import type { FleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { lastBackup } from '../../../../src/cli/fleet/folder/backups.js';
-import { rootsInLastBackup } from '../../../../src/cli/fleet/backup/last-backup.js';
-import { temporaryFolder } from '../../../support/images/small-image.js';
+import type { FleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { lastBackup } from '../../../../src/cli/fleet/folder/backups.ts';
+import { rootsInLastBackup } from '../../../../src/cli/fleet/backup/last-backup.ts';
+import { temporaryFolder } from '../../../support/images/small-image.ts';
 
 it('counts a backup of release 0.4, but not without its record of served epochs', () => {
   const folder = temporaryFolder();

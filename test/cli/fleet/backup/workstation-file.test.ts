@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { keepJson } from '../../../../src/cli/shared/fleet-folder/disk.js';
-import { WORKSTATION_FILE } from '../../../../src/cli/shared/fleet-folder/paths.js';
-import { type SavedFile, sealWorkstation } from '../../../../src/cli/fleet/backup/workstation-file.js';
-import { generateAgeKey } from '../../../../src/kms/backup/age.js';
-import { runCommand } from '../../../support/fleet/sequences/process.js';
-import { scratch } from '../../../support/native/addon.js';
+import { keepJson } from '../../../../src/cli/shared/fleet-folder/disk.ts';
+import { WORKSTATION_FILE } from '../../../../src/cli/shared/fleet-folder/paths.ts';
+import { type SavedFile, sealWorkstation } from '../../../../src/cli/fleet/backup/workstation-file.ts';
+import { generateAgeKey } from '../../../../src/kms/backup/age.ts';
+import { runCommand } from '../../../support/fleet/sequences/process.ts';
+import { scratch } from '../../../support/native/addon.ts';
 
 const keys = await Promise.all(['a', 'b', 'c', 'd'].map(async (name) => ({ name, ...(await generateAgeKey()) })));
 const POLICY = { threshold: 2, holders: keys.slice(0, 3).map(({ name, recipient }) => ({ name, recipient })) };

@@ -1,14 +1,14 @@
 // The judge is pure, so these pictures are written by hand. sequences.test.ts has real ones.
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { GetStatusResponseSchema } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { factOf } from '../../../../src/cli/fleet/finding.js';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { judge } from '../../../../src/cli/fleet/judge/judge.js';
-import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
-import type { Replica } from '../../../../src/cli/fleet/state/replicas.js';
-import { historyOf } from '../../../../src/kms/rotation/key-history.js';
-import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.js';
+import { GetStatusResponseSchema } from '../../../../gen/dstack/kms/v1/admin_pb.ts';
+import { factOf } from '../../../../src/cli/fleet/finding.ts';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { judge } from '../../../../src/cli/fleet/judge/judge.ts';
+import type { Picture } from '../../../../src/cli/fleet/state/picture.ts';
+import type { Replica } from '../../../../src/cli/fleet/state/replicas.ts';
+import { historyOf } from '../../../../src/kms/rotation/key-history.ts';
+import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.ts';
 import {
   held,
   statusWith,
@@ -25,7 +25,7 @@ import {
   textOf,
   A,
   B,
-} from '../../../support/fleet/pictures.js';
+} from '../../../support/fleet/pictures.ts';
 
 function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
   const problems = findingsOf(replicas, more).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));

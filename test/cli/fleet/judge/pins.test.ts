@@ -1,11 +1,11 @@
 // The judge of pins, on records that are written by hand. stolen-pins.test.ts has real ones.
 import { rootCertificates } from 'node:tls';
 import { expect, it } from 'vitest';
-import { leavesOf } from '../../../../src/cli/shared/fleet-file/machine-settings.js';
-import type { Machine } from '../../../../src/cli/fleet/folder/machines.js';
-import { pinFindings } from '../../../../src/cli/fleet/judge/pins.js';
-import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
-import { pictureOf, replica, rootOf } from '../../../support/fleet/pictures.js';
+import { leavesOf } from '../../../../src/cli/shared/fleet-file/machine-settings.ts';
+import type { Machine } from '../../../../src/cli/fleet/folder/machines.ts';
+import { pinFindings } from '../../../../src/cli/fleet/judge/pins.ts';
+import type { Picture } from '../../../../src/cli/fleet/state/picture.ts';
+import { pictureOf, replica, rootOf } from '../../../support/fleet/pictures.ts';
 
 const [X = '', Y = '', Z = ''] = rootCertificates.map((pem) => `${pem}\n`);
 const service = (ca?: string) => ({ core: { auth_api: { webhook: { url: 'https://p', ...(ca && { ca }) } } } });

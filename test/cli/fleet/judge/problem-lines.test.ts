@@ -2,15 +2,15 @@
 import { spawnSync } from 'node:child_process';
 import { globSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { factOf } from '../../../../src/cli/fleet/finding.js';
-import { judge } from '../../../../src/cli/fleet/judge/judge.js';
-import { withoutEffects } from '../../../../src/cli/fleet/judge/effects.js';
-import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
-import { problemLines } from '../../../../src/cli/fleet/judge/problem-lines.js';
-import type { AdminPort, Replica } from '../../../../src/cli/fleet/state/replicas.js';
-import { NOTHING_RETURNED } from '../../../../src/cli/fleet/machines/returned-values.js';
-import { PolicyDocument } from '../../../../src/cli/policy/document.js';
-import { newRoot, project } from '../../../support/cli/project.js';
+import { factOf } from '../../../../src/cli/fleet/finding.ts';
+import { judge } from '../../../../src/cli/fleet/judge/judge.ts';
+import { withoutEffects } from '../../../../src/cli/fleet/judge/effects.ts';
+import type { Picture } from '../../../../src/cli/fleet/state/picture.ts';
+import { problemLines } from '../../../../src/cli/fleet/judge/problem-lines.ts';
+import type { AdminPort, Replica } from '../../../../src/cli/fleet/state/replicas.ts';
+import { NOTHING_RETURNED } from '../../../../src/cli/fleet/machines/returned-values.ts';
+import { PolicyDocument } from '../../../../src/cli/policy/document.ts';
+import { newRoot, project } from '../../../support/cli/project.ts';
 import {
   held,
   statusWith,
@@ -23,7 +23,7 @@ import {
   PEER,
   textOf,
   A,
-} from '../../../support/fleet/pictures.js';
+} from '../../../support/fleet/pictures.ts';
 
 const LACKING = replica('a', { isReady: false }, PEER);
 const HOLDING = replica('b', { rootEpoch: 1 }, { ...PEER, roots: held('retired', 'current') });

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { type AppPast, whyMayHaveLeaked } from '../../../../src/cli/fleet/leak/leak-number.js';
+import { type AppPast, whyMayHaveLeaked } from '../../../../src/cli/fleet/leak/leak-number.ts';
 
 const at = (epoch: number, lastLeaked = -1) => [{ name: 'a', epoch, lastLeaked, isExposed: false }];
 const RESUMED: AppPast = { states: at(2, 1), used: 1, highest: 2, policy: 'has allowed none', gap: null };

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { publishedKeyFindings } from '../../../../src/cli/fleet/leak/published-keys.js';
-import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
-import { startFakeServer } from '../../../support/http-fake.js';
+import { publishedKeyFindings } from '../../../../src/cli/fleet/leak/published-keys.ts';
+import type { Picture } from '../../../../src/cli/fleet/state/picture.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
 
 it.each([
   ['present', 200, '{"keys":[{"kid":"new"}]}', []],

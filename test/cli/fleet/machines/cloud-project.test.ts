@@ -1,9 +1,9 @@
 import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { updateCloudProject, withDeployment } from '../../../../src/cli/fleet/folder/cloud-project.js';
-import type { Machine } from '../../../../src/cli/fleet/folder/machines.js';
-import { scratch } from '../../../support/native/addon.js';
+import { updateCloudProject, withDeployment } from '../../../../src/cli/fleet/folder/cloud-project.ts';
+import type { Machine } from '../../../../src/cli/fleet/folder/machines.ts';
+import { scratch } from '../../../support/native/addon.ts';
 
 it('keeps the API keys of a deployment below secrets/, out of git, and only while it runs', async () => {
   const directory = await scratch();

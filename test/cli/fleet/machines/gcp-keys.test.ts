@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { keysScript } from '../../../../src/cli/fleet/machines/gcp/files.js';
-import { requireProgram } from '../../../support/require-program.js';
+import { keysScript } from '../../../../src/cli/fleet/machines/gcp/files.ts';
+import { requireProgram } from '../../../support/require-program.ts';
 
 it("lets nothing but the characters of the named keys from a machine's .user-config reach Compose", (context) => {
   requireProgram(context, 'jq');

@@ -4,34 +4,34 @@ import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { parse as parseToml } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse as parseYaml } from 'yaml';
-import { readFleetFile, type ReplicaEntry } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { keepJson } from '../../../../src/cli/shared/fleet-folder/disk.js';
-import { readMachines, retireMachine } from '../../../../src/cli/fleet/folder/machines.js';
+import { readFleetFile, type ReplicaEntry } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { keepJson } from '../../../../src/cli/shared/fleet-folder/disk.ts';
+import { readMachines, retireMachine } from '../../../../src/cli/fleet/folder/machines.ts';
 import {
   describeMachine,
   measurementsOf,
   outdatedBy,
   recordAdopted,
   unpinnedProviderWarning,
-} from '../../../../src/cli/fleet/machines/machines.js';
-import { applyFleet, backupFleet, rotateFleet } from '../../../../src/cli/fleet/commands.js';
-import { fleetFileFindings } from '../../../../src/cli/fleet/judge/fleet-file.js';
-import { returnedValues } from '../../../../src/cli/fleet/machines/returned-values.js';
-import { allowance } from '../../../../src/cli/fleet/machines/allowance.js';
-import { trustOfFleet } from '../../../../src/cli/shared/evidence/trust.js';
-import { type AttestedRoot, verifyRoot } from '../../../../src/cli/shared/evidence/verify-root.js';
-import { measureImage } from '../../../../src/cli/image/measure.js';
-import { readSettings } from '../../../../src/cli/shared/project/settings.js';
-import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
-import { filled } from '../../../support/deploy/filled-template.js';
-import { POLICY_PINS } from '../../../support/deploy/policy-pins.js';
-import { startPractice } from '../../../support/fleet/practice.js';
-import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.js';
-import { imageWith } from '../../../support/images/image-variants.js';
-import { published, SMALL_IMAGE, temporaryFolder } from '../../../support/images/small-image.js';
-import { OS_IMAGES } from '../../../support/machine/os-images.js';
-import { blocksOf } from '../../../support/page.js';
-import { refusedWith } from '../../../support/refused-with.js';
+} from '../../../../src/cli/fleet/machines/machines.ts';
+import { applyFleet, backupFleet, rotateFleet } from '../../../../src/cli/fleet/commands.ts';
+import { fleetFileFindings } from '../../../../src/cli/fleet/judge/fleet-file.ts';
+import { returnedValues } from '../../../../src/cli/fleet/machines/returned-values.ts';
+import { allowance } from '../../../../src/cli/fleet/machines/allowance.ts';
+import { trustOfFleet } from '../../../../src/cli/shared/evidence/trust.ts';
+import { type AttestedRoot, verifyRoot } from '../../../../src/cli/shared/evidence/verify-root.ts';
+import { measureImage } from '../../../../src/cli/image/measure.ts';
+import { readSettings } from '../../../../src/cli/shared/project/settings.ts';
+import { parseKmsConfig } from '../../../../src/kms/config/kms-config.ts';
+import { filled } from '../../../support/deploy/filled-template.ts';
+import { POLICY_PINS } from '../../../support/deploy/policy-pins.ts';
+import { startPractice } from '../../../support/fleet/practice.ts';
+import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.ts';
+import { imageWith } from '../../../support/images/image-variants.ts';
+import { published, SMALL_IMAGE, temporaryFolder } from '../../../support/images/small-image.ts';
+import { OS_IMAGES } from '../../../support/machine/os-images.ts';
+import { blocksOf } from '../../../support/page.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 const FIRST = { tokenHash: '12'.repeat(32), expectedRoot: null, peers: [] };
 const LATER = { ...FIRST, expectedRoot: `02${'ab'.repeat(32)}`, peers: ['https://kms-b.example.com:12002'] };

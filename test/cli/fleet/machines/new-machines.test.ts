@@ -1,10 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { describeAndList } from '../../../support/fleet/describe-and-list.js';
-import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.js';
-import { blocksOf } from '../../../support/page.js';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { describeAndList } from '../../../support/fleet/describe-and-list.ts';
+import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.ts';
+import { blocksOf } from '../../../support/page.ts';
 
 /** The warnings while the first machine of a fleet on AMD hosts is described, with this line in `[machine]`. */
 async function warningsWith(line: string): Promise<string[]> {

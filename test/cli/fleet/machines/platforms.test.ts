@@ -3,14 +3,14 @@ import { dirname, join } from 'node:path';
 import { parse as parseToml } from 'smol-toml';
 import { expect, it } from 'vitest';
 import { parse as parseYaml } from 'yaml';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { applyFleet } from '../../../../src/cli/fleet/commands.js';
-import { describeAndList } from '../../../support/fleet/describe-and-list.js';
-import { allowKms } from '../../../../src/cli/policy/kms-and-roots.js';
-import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
-import { authority, pem } from '../../../support/chain/authorities.js';
-import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.js';
-import { blocksOf } from '../../../support/page.js';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { applyFleet } from '../../../../src/cli/fleet/commands.ts';
+import { describeAndList } from '../../../support/fleet/describe-and-list.ts';
+import { allowKms } from '../../../../src/cli/policy/kms-and-roots.ts';
+import { parseKmsConfig } from '../../../../src/kms/config/kms-config.ts';
+import { authority, pem } from '../../../support/chain/authorities.ts';
+import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.ts';
+import { blocksOf } from '../../../support/page.ts';
 
 function folderWith(text: string) {
   const file = writeFleet(text);

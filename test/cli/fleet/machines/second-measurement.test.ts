@@ -2,12 +2,12 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import { measurementsOf } from '../../../../src/cli/fleet/machines/machines.js';
-import { sha256 } from '../../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { Operator } from '../../../support/fleet/operator.js';
-import { startPractice } from '../../../support/fleet/practice.js';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.ts';
+import { measurementsOf } from '../../../../src/cli/fleet/machines/machines.ts';
+import { sha256 } from '../../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { Operator } from '../../../support/fleet/operator.ts';
+import { startPractice } from '../../../support/fleet/practice.ts';
 
 it('gives keys to machines that attest their second measurement, and removes both', { timeout: 180_000 }, async () => {
   const practice = await startPractice();

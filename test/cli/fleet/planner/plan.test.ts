@@ -1,11 +1,11 @@
 // The planner is pure, so each need of a step is shown by two situations that differ only in that need.
 import { describe, expect, it } from 'vitest';
-import { finding } from '../../../../src/cli/fleet/finding.js';
-import { plan } from '../../../../src/cli/fleet/planner/plan.js';
-import { RULES } from '../../../../src/cli/fleet/planner/rules.js';
-import type { Situation } from '../../../../src/cli/fleet/planner/situation.js';
-import type { Replica } from '../../../../src/cli/fleet/state/replicas.js';
-import { held, replica, rootOf } from '../../../support/fleet/pictures.js';
+import { finding } from '../../../../src/cli/fleet/finding.ts';
+import { plan } from '../../../../src/cli/fleet/planner/plan.ts';
+import { RULES } from '../../../../src/cli/fleet/planner/rules.ts';
+import type { Situation } from '../../../../src/cli/fleet/planner/situation.ts';
+import type { Replica } from '../../../../src/cli/fleet/state/replicas.ts';
+import { held, replica, rootOf } from '../../../support/fleet/pictures.ts';
 import {
   A,
   B,
@@ -17,7 +17,7 @@ import {
   VERSION,
   waiting,
   waitOf,
-} from '../../../support/fleet/situations.js';
+} from '../../../support/fleet/situations.ts';
 
 const NO_ROOT = { roots: [], allowed: policyOf([], []) };
 

@@ -1,11 +1,11 @@
 // Each need of a new root is shown by two situations that differ only in that need.
 import { describe, expect, it } from 'vitest';
-import { finding } from '../../../../src/cli/fleet/finding.js';
-import { ROOT_RULES } from '../../../../src/cli/fleet/planner/root-rules.js';
-import type { Situation } from '../../../../src/cli/fleet/planner/situation.js';
-import type { PreparedRoot } from '../../../../src/cli/fleet/rotation/rotation-advice.js';
-import { rootOf } from '../../../support/fleet/pictures.js';
-import { A, B, policyOf, situationOf, stepsIn, waiting, waitOf } from '../../../support/fleet/situations.js';
+import { finding } from '../../../../src/cli/fleet/finding.ts';
+import { ROOT_RULES } from '../../../../src/cli/fleet/planner/root-rules.ts';
+import type { Situation } from '../../../../src/cli/fleet/planner/situation.ts';
+import type { PreparedRoot } from '../../../../src/cli/fleet/rotation/rotation-advice.ts';
+import { rootOf } from '../../../support/fleet/pictures.ts';
+import { A, B, policyOf, situationOf, stepsIn, waiting, waitOf } from '../../../support/fleet/situations.ts';
 
 const roots = [rootOf(0), rootOf(1)];
 

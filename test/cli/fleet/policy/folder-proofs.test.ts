@@ -2,11 +2,11 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { retireMachine } from '../../../../src/cli/fleet/folder/machines.js';
-import { describeMachine, measurementsOf } from '../../../../src/cli/fleet/machines/machines.js';
-import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.js';
-import { readFleetFile, type ReplicaEntry } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { writeFleet } from '../../../support/fleet/production-file.js';
+import { retireMachine } from '../../../../src/cli/fleet/folder/machines.ts';
+import { describeMachine, measurementsOf } from '../../../../src/cli/fleet/machines/machines.ts';
+import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.ts';
+import { readFleetFile, type ReplicaEntry } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { writeFleet } from '../../../support/fleet/production-file.ts';
 
 async function described() {
   const fleet = readFleetFile(writeFleet());

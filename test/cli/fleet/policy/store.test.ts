@@ -2,12 +2,12 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type { Edit } from '../../../../src/cli/fleet/policy/change.js';
-import { storePolicy } from '../../../../src/cli/fleet/policy/store.js';
-import * as demand from '../../../../src/cli/fleet/state/demand.js';
-import type { FleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
-import { scratch } from '../../../support/native/addon.js';
+import type { Edit } from '../../../../src/cli/fleet/policy/change.ts';
+import { storePolicy } from '../../../../src/cli/fleet/policy/store.ts';
+import * as demand from '../../../../src/cli/fleet/state/demand.ts';
+import type { FleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.ts';
+import { scratch } from '../../../support/native/addon.ts';
 
 function enclave(app: number, image: number): Edit {
   const [appId, composeHash] = [String(app).padStart(40, '0'), String(image).padStart(64, '0')];

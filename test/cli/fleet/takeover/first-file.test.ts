@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { parse as parseToml } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { draftFleetFile } from '../../../../src/cli/fleet/takeover/first-file.js';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { valueAt } from '../../../../src/lib/config/merge.js';
-import { dstack } from '../../../support/bin/run-dstack.js';
-import { StoredFolder } from '../../../support/released-cloud-guide/stored-folder.js';
+import { draftFleetFile } from '../../../../src/cli/fleet/takeover/first-file.ts';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { valueAt } from '../../../../src/lib/config/merge.ts';
+import { dstack } from '../../../support/bin/run-dstack.ts';
+import { StoredFolder } from '../../../support/released-cloud-guide/stored-folder.ts';
 
 async function draft(folder: StoredFolder): Promise<string> {
   const lines: string[] = [];

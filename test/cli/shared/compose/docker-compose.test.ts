@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { interpolate } from '../../../../src/cli/shared/compose/template.js';
-import { readDockerCompose } from '../../../../src/cli/shared/compose/docker-compose.js';
-import { composeConfig, needsCompose } from '../../../support/cli/real-compose.js';
-import { scratch } from '../../../support/native/addon.js';
+import { interpolate } from '../../../../src/cli/shared/compose/template.ts';
+import { readDockerCompose } from '../../../../src/cli/shared/compose/docker-compose.ts';
+import { composeConfig, needsCompose } from '../../../support/cli/real-compose.ts';
+import { scratch } from '../../../support/native/addon.ts';
 
 const read = (text: string) => readDockerCompose(Buffer.from(text));
 const service = (keys: string, rest = ''): string => `services:\n  web: {image: a, ${keys}}\n${rest}`;

@@ -2,13 +2,13 @@
 import { dirname, join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect, it } from 'vitest';
-import { kmsUrlsOf } from '../../../../src/cli/shared/fleet-file/cloud-file.js';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { savePin, saveProjectNumber } from '../../../../src/cli/shared/fleet-folder/cloud.js';
-import { certificatePem } from '../../../../src/lib/x509/pem.js';
-import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.js';
-import { certificate, extension, testKey } from '../../../support/mini-ca.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import { kmsUrlsOf } from '../../../../src/cli/shared/fleet-file/cloud-file.ts';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { savePin, saveProjectNumber } from '../../../../src/cli/shared/fleet-folder/cloud.ts';
+import { certificatePem } from '../../../../src/lib/x509/pem.ts';
+import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.ts';
+import { certificate, extension, testKey } from '../../../support/mini-ca.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 const [TIMELOCK, ID] = ['12'.repeat(20), '34'.repeat(20)];
 const PROVIDERS = ['a.example', 'b.example', 'c.example'];

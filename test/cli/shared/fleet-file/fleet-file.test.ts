@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.js';
+import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.ts';
+import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.ts';
 
 const SITE = 'site_name = "ours"';
 

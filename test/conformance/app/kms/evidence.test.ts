@@ -1,24 +1,24 @@
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsServices, type KmsServices } from '../../../../src/app/kms/services.js';
-import type { Attestation } from '../../../../src/attestation/evidence/attestation.js';
-import { VerifierCache } from '../../../../src/attestation/evidence/verifier-cache.js';
-import { verifyQuoteBytes } from '../../../../src/attestation/evidence/verify.js';
-import { checkNitroTpmLaunch } from '../../../../src/attestation/launch/nitro-tpm-launch.js';
-import { verifyNsmDocument } from '../../../../src/attestation/nitro/verify.js';
-import { legacyAttestation } from '../../../../src/attestation/ra-tls/legacy-evidence.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { parseSnpReport } from '../../../../src/attestation/sev-snp/report.js';
-import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.js';
-import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { createDevPolicy } from '../../../../src/kms/policy/kms-policy.js';
-import { type Admission, admit } from '../../../../src/kms/admission/admit.js';
-import { withLocalSnpMinimum } from '../../../../src/kms/authorization/snp-minimum.js';
-import { capture, captureJson, capturePath } from '../../../support/conformance.js';
-import { configOf, createWorkspace } from '../../../support/development-kms.js';
-import { temporaryFolder } from '../../../support/images/small-image.js';
-import { unhex } from '../../../support/vectors.js';
-import { unguarded } from '../../../support/kms/unguarded.js';
+import { createKmsServices, type KmsServices } from '../../../../src/app/kms/services.ts';
+import type { Attestation } from '../../../../src/attestation/evidence/attestation.ts';
+import { VerifierCache } from '../../../../src/attestation/evidence/verifier-cache.ts';
+import { verifyQuoteBytes } from '../../../../src/attestation/evidence/verify.ts';
+import { checkNitroTpmLaunch } from '../../../../src/attestation/launch/nitro-tpm-launch.ts';
+import { verifyNsmDocument } from '../../../../src/attestation/nitro/verify.ts';
+import { legacyAttestation } from '../../../../src/attestation/ra-tls/legacy-evidence.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { parseSnpReport } from '../../../../src/attestation/sev-snp/report.ts';
+import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.ts';
+import { decodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { createDevPolicy } from '../../../../src/kms/policy/kms-policy.ts';
+import { type Admission, admit } from '../../../../src/kms/admission/admit.ts';
+import { withLocalSnpMinimum } from '../../../../src/kms/authorization/snp-minimum.ts';
+import { capture, captureJson, capturePath } from '../../../support/conformance.ts';
+import { configOf, createWorkspace } from '../../../support/development-kms.ts';
+import { temporaryFolder } from '../../../support/images/small-image.ts';
+import { unhex } from '../../../support/vectors.ts';
+import { unguarded } from '../../../support/kms/unguarded.ts';
 
 // A capture cannot open an RA-TLS connection: nobody has its key. It gets what follows the handshake, from the verifier
 // threads and the release checks of a configured KMS.

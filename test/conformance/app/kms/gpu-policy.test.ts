@@ -1,16 +1,16 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { KmsApp } from '../../../../src/app/kms/kms.js';
-import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { APP_ID, COMPOSE_HASH, gpuEvent, machineWith } from '../../../support/attestation/gpu-machine.js';
-import { everyPlatform } from '../../../support/any-platform.js';
-import { gpuVector } from '../../../support/attestation/gpu-vectors.js';
-import { attestedIdentity, clock, configOf, createWorkspace, IMAGE } from '../../../support/development-kms.js';
-import { proofKeyIn } from '../../../support/kms/proofs.js';
-import { TlsClient } from '../../../support/tls-client.js';
-import { portOf } from '../../../support/recorded-kms.js';
-import { createRootedKms } from '../../../support/kms/first-root.js';
+import type { KmsApp } from '../../../../src/app/kms/kms.ts';
+import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { APP_ID, COMPOSE_HASH, gpuEvent, machineWith } from '../../../support/attestation/gpu-machine.ts';
+import { everyPlatform } from '../../../support/any-platform.ts';
+import { gpuVector } from '../../../support/attestation/gpu-vectors.ts';
+import { attestedIdentity, clock, configOf, createWorkspace, IMAGE } from '../../../support/development-kms.ts';
+import { proofKeyIn } from '../../../support/kms/proofs.ts';
+import { TlsClient } from '../../../support/tls-client.ts';
+import { portOf } from '../../../support/recorded-kms.ts';
+import { createRootedKms } from '../../../support/kms/first-root.ts';
 
 const workspace = createWorkspace();
 let kms: KmsApp;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { createFixtureEvidence } from '../../../../src/simulator/fixture-platform.js';
-import { captureJson } from '../../../support/conformance.js';
-import { clock, SEED } from '../../../support/development-kms.js';
-import { getKey, reconfigured, verifyingKms } from '../../../support/images/verifying-kms.js';
-import { unhex } from '../../../support/vectors.js';
+import { createFixtureEvidence } from '../../../../src/simulator/fixture-platform.ts';
+import { captureJson } from '../../../support/conformance.ts';
+import { clock, SEED } from '../../../support/development-kms.ts';
+import { getKey, reconfigured, verifyingKms } from '../../../support/images/verifying-kms.ts';
+import { unhex } from '../../../support/vectors.ts';
 
 // Recorded machines, signed anew by the development vendors, ask a KMS that has no list of images for a key.
 

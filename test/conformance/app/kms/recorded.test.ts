@@ -2,12 +2,12 @@ import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import { parsePemChain } from '../../../../src/lib/x509/pem.js';
-import { capture, capturePath, captureText } from '../../../support/conformance.js';
-import { identityOf, RECORDED_AT, recordedCore, recordedKeyDirectory } from '../../../support/recorded-kms.js';
-import { TlsClient } from '../../../support/tls-client.js';
-import { Replica } from '../../../support/kms/replica.js';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import { parsePemChain } from '../../../../src/lib/x509/pem.ts';
+import { capture, capturePath, captureText } from '../../../support/conformance.ts';
+import { identityOf, RECORDED_AT, recordedCore, recordedKeyDirectory } from '../../../support/recorded-kms.ts';
+import { TlsClient } from '../../../support/tls-client.ts';
+import { Replica } from '../../../support/kms/replica.ts';
 
 interface RecordedCall {
   readonly case: string;

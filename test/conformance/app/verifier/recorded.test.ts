@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { readRoot } from '../../../../src/attestation/roots/given-roots.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { captureJson } from '../../../support/conformance.js';
-import { startTestVerifier } from '../../../support/verifier/running-verifier.js';
+import { readRoot } from '../../../../src/attestation/roots/given-roots.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { captureJson } from '../../../support/conformance.ts';
+import { startTestVerifier } from '../../../support/verifier/running-verifier.ts';
 
 interface Answer {
   readonly is_valid: boolean;

@@ -2,14 +2,14 @@
 import { createHash } from 'node:crypto';
 import { readdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { readRoot } from '../../../../src/attestation/roots/given-roots.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { verify } from '../../../support/cli/machines.js';
-import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.js';
-import { archiveOf, hashOf, serveArchive, temporaryFolder } from '../../../support/images/small-image.js';
-import { startTestVerifier } from '../../../support/verifier/running-verifier.js';
-import { COLLATERAL_WITHOUT_AMD_LISTS } from '../../../support/verifier/verdicts.js';
-import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
+import { readRoot } from '../../../../src/attestation/roots/given-roots.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { verify } from '../../../support/cli/machines.ts';
+import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.ts';
+import { archiveOf, hashOf, serveArchive, temporaryFolder } from '../../../support/images/small-image.ts';
+import { startTestVerifier } from '../../../support/verifier/running-verifier.ts';
+import { COLLATERAL_WITHOUT_AMD_LISTS } from '../../../support/verifier/verdicts.ts';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.ts';
 
 const AT = 1_798_362_000;
 const CHALLENGE = '5a17c0de'.repeat(8);

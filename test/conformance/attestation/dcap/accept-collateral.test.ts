@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import type { QuoteCollateral } from '../../../../src/attestation/collateral.js';
-import { acceptCollateral } from '../../../../src/attestation/dcap/accept-collateral.js';
-import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { VerificationError } from '../../../../src/lib/errors/verification-error.js';
-import { captureText } from '../../../support/conformance.js';
-import { NOW, pki, WANTED } from '../../../support/signed-collateral.js';
+import type { QuoteCollateral } from '../../../../src/attestation/collateral.ts';
+import { acceptCollateral } from '../../../../src/attestation/dcap/accept-collateral.ts';
+import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { VerificationError } from '../../../../src/lib/errors/verification-error.ts';
+import { captureText } from '../../../support/conformance.ts';
+import { NOW, pki, WANTED } from '../../../support/signed-collateral.ts';
 
 const options = { root: pki.root, now: NOW };
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
-import { captureText } from '../../../support/conformance.js';
-import { hex } from '../../../support/vectors.js';
+import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.ts';
+import { captureText } from '../../../support/conformance.ts';
+import { hex } from '../../../support/vectors.ts';
 
 describe('the JSON form', () => {
   const text = captureText('tdx/v4-uptodate.collateral.json');

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { recordedSources } from '../../../../src/attestation/index.js';
-import { capture, captureJson } from '../../../support/conformance.js';
-import { inspectEvidence } from '../../../../src/attestation/verdict/inspect.js';
+import { recordedSources } from '../../../../src/attestation/index.ts';
+import { capture, captureJson } from '../../../support/conformance.ts';
+import { inspectEvidence } from '../../../../src/attestation/verdict/inspect.ts';
 
 // Intel's standard collateral had recovery 19 on 2026-06-29 and recovery 20 on 2026-08-13, which this machine lacks.
 it.each([

@@ -1,10 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { answersOfCollateral } from '../../../../src/attestation/dcap/answers-of-collateral.js';
-import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
-import { judgeEvidence, publicServices, recordedSources } from '../../../../src/attestation/index.js';
-import { capture, captureText } from '../../../support/conformance.js';
-import { startFakeServer } from '../../../support/http-fake.js';
-import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
+import { answersOfCollateral } from '../../../../src/attestation/dcap/answers-of-collateral.ts';
+import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.ts';
+import { judgeEvidence, publicServices, recordedSources } from '../../../../src/attestation/index.ts';
+import { capture, captureText } from '../../../support/conformance.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.ts';
 
 const AT = new Date(1_782_892_427_000);
 const judge = (quote: string, collateral: string) =>

@@ -1,15 +1,15 @@
 import { QuoteVerifier } from '@phala/dcap-qvl';
 import { describe, expect, test } from 'vitest';
-import { checkCollateral } from '../../../../src/attestation/dcap/checked-collateral.js';
-import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
-import { collateralRequestOf } from '../../../../src/attestation/dcap/pck-chain.js';
-import { verifyQuoteWith } from '../../../../src/attestation/dcap/verify-quote.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
-import { VerificationError } from '../../../../src/lib/errors/verification-error.js';
-import { verifyQuote } from '../../../support/attestation/verify-quote.js';
-import { capture, captureText } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { checkCollateral } from '../../../../src/attestation/dcap/checked-collateral.ts';
+import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.ts';
+import { collateralRequestOf } from '../../../../src/attestation/dcap/pck-chain.ts';
+import { verifyQuoteWith } from '../../../../src/attestation/dcap/verify-quote.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.ts';
+import { VerificationError } from '../../../../src/lib/errors/verification-error.ts';
+import { verifyQuote } from '../../../support/attestation/verify-quote.ts';
+import { capture, captureText } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 const root = vendorRoots().tdx;
 

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { parseCcel } from '../../../../src/attestation/event-log/ccel.js';
-import { replayRtmr } from '../../../../src/attestation/event-log/replay.js';
-import { formatEventLog, parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
-import { capture, captureJson } from '../../../support/conformance.js';
-import { hex } from '../../../support/vectors.js';
+import { parseCcel } from '../../../../src/attestation/event-log/ccel.ts';
+import { replayRtmr } from '../../../../src/attestation/event-log/replay.ts';
+import { formatEventLog, parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.ts';
+import { capture, captureJson } from '../../../support/conformance.ts';
+import { hex } from '../../../support/vectors.ts';
 
 describe('ACPI CCEL', () => {
   const table = capture('eventlog/ccel.bin');

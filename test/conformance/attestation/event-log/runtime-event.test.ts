@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { replayRtmr } from '../../../../src/attestation/event-log/replay.js';
-import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
-import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
-import { captureJson } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { replayRtmr } from '../../../../src/attestation/event-log/replay.ts';
+import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.ts';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.ts';
+import { captureJson } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 describe('replay', () => {
   it.each(['guest-agent/getquote-1.json', 'guest-agent/getquote-2.json'])(

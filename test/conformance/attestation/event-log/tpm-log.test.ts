@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { parseTpmLog } from '../../../../src/attestation/event-log/tpm-log.js';
-import { measuredUki } from '../../../../src/attestation/appraisal/gcp-image.js';
-import { replayPcr } from '../../../../src/attestation/tpm/pcrs.js';
-import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { capture } from '../../../support/conformance.js';
-import { hex, vector } from '../../../support/vectors.js';
+import { parseTpmLog } from '../../../../src/attestation/event-log/tpm-log.ts';
+import { measuredUki } from '../../../../src/attestation/appraisal/gcp-image.ts';
+import { replayPcr } from '../../../../src/attestation/tpm/pcrs.ts';
+import { decodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { capture } from '../../../support/conformance.ts';
+import { hex, vector } from '../../../support/vectors.ts';
 
 const log = capture('eventlog/gcp-tpm.bin');
 

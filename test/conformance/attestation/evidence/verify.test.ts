@@ -1,21 +1,21 @@
 import { describe, expect, it } from 'vitest';
-import { appraise } from '../../../../src/attestation/appraisal/appraise.js';
-import { STRICT_POLICY } from '../../../../src/attestation/appraisal/policy.js';
-import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.js';
-import { legacyDeviceIdOf } from '../../../../src/attestation/evidence/legacy-device-id.js';
-import { verifyAttestation } from '../../../../src/attestation/evidence/verify.js';
-import { VerifierCache } from '../../../../src/attestation/evidence/verifier-cache.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { capture } from '../../../support/conformance.js';
-import { hex } from '../../../support/vectors.js';
+import { appraise } from '../../../../src/attestation/appraisal/appraise.ts';
+import { STRICT_POLICY } from '../../../../src/attestation/appraisal/policy.ts';
+import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.ts';
+import { legacyDeviceIdOf } from '../../../../src/attestation/evidence/legacy-device-id.ts';
+import { verifyAttestation } from '../../../../src/attestation/evidence/verify.ts';
+import { VerifierCache } from '../../../../src/attestation/evidence/verifier-cache.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { decodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { capture } from '../../../support/conformance.ts';
+import { hex } from '../../../support/vectors.ts';
 import {
   evidenceCertificates,
   evidenceCollateral,
   evidenceIndex,
   evidenceRoots,
   indexed,
-} from '../../../support/attestation/evidence-index.js';
+} from '../../../support/attestation/evidence-index.ts';
 
 const { made_at: madeAt } = evidenceIndex;
 const options = {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { gpuBindingReportData, gpuNonce } from '../../../../src/attestation/gpu/binding.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { gpuVector } from '../../../support/attestation/gpu-vectors.js';
-import { unhex } from '../../../support/vectors.js';
+import { gpuBindingReportData, gpuNonce } from '../../../../src/attestation/gpu/binding.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { gpuVector } from '../../../support/attestation/gpu-vectors.ts';
+import { unhex } from '../../../support/vectors.ts';
 
 const vector = JSON.parse(Buffer.from(gpuVector('generated/binding.json')).toString()) as Record<string, string>;
 const challenge = unhex(vector['challenge'] ?? '');

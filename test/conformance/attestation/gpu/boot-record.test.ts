@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { parseGpuBootEvent } from '../../../../src/attestation/gpu/boot-event.js';
-import { readBootRecord } from '../../../../src/attestation/gpu/boot-record.js';
-import { gpuVector } from '../../../support/attestation/gpu-vectors.js';
+import { parseGpuBootEvent } from '../../../../src/attestation/gpu/boot-event.ts';
+import { readBootRecord } from '../../../../src/attestation/gpu/boot-record.ts';
+import { gpuVector } from '../../../support/attestation/gpu-vectors.ts';
 
 const record = gpuVector('boot-record/gpu_attestation_h100.json');
 const h100 = {

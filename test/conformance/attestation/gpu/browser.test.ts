@@ -1,4 +1,4 @@
-import { testBundledGpuVerifier } from '../../../support/attestation/gpu-bundle-tests.js';
-import { h100 } from '../../../support/attestation/gpu-vectors.js';
+import { testBundledGpuVerifier } from '../../../support/attestation/gpu-bundle-tests.ts';
+import { h100 } from '../../../support/attestation/gpu-vectors.ts';
 
 testBundledGpuVerifier(h100);

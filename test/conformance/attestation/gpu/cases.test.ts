@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { runGpuCase } from '../../../support/attestation/gpu-cases.js';
-import { type GpuCase, gpuCases } from '../../../support/attestation/gpu-vectors.js';
+import { runGpuCase } from '../../../support/attestation/gpu-cases.ts';
+import { type GpuCase, gpuCases } from '../../../support/attestation/gpu-vectors.ts';
 
 // Reports of real H100, H200, B200 and NVSwitch devices, with what an independent implementation says about them.
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { CertificateMemory } from '../../../../src/attestation/certificate-memory.js';
-import { verifyDevice } from '../../../../src/attestation/gpu/device.js';
-import { verifyReference } from '../../../../src/attestation/gpu/reference.js';
-import { verifyCertificateStatus } from '../../../../src/lib/x509/ocsp.js';
-import { flipEach, report } from '../../../support/attestation/flips.js';
-import { gpuChain, gpuRoots, gpuVector, seconds } from '../../../support/attestation/gpu-vectors.js';
-import { unhex } from '../../../support/vectors.js';
+import { CertificateMemory } from '../../../../src/attestation/certificate-memory.ts';
+import { verifyDevice } from '../../../../src/attestation/gpu/device.ts';
+import { verifyReference } from '../../../../src/attestation/gpu/reference.ts';
+import { verifyCertificateStatus } from '../../../../src/lib/x509/ocsp.ts';
+import { flipEach, report } from '../../../support/attestation/flips.ts';
+import { gpuChain, gpuRoots, gpuVector, seconds } from '../../../support/attestation/gpu-vectors.ts';
+import { unhex } from '../../../support/vectors.ts';
 
 // No byte of anything that a verdict on a GPU rests on can be changed unnoticed. Reference measurements are long, so only
 // some of their bytes are tried, unless EVERY_BYTE=1.

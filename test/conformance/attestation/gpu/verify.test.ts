@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { parseGpuBundle } from '../../../../src/attestation/gpu/evidence.js';
-import type { GpuAnswers } from '../../../../src/attestation/gpu/options.js';
-import { judgeGpus, verifyGpus } from '../../../../src/attestation/gpu/verify.js';
-import { publicServices } from '../../../../src/attestation/public-services.js';
-import { gpuVector, h100, seconds } from '../../../support/attestation/gpu-vectors.js';
-import { startNvidiaServices, publishedAbout } from '../../../support/attestation/nvidia-services.js';
-import { unhex } from '../../../support/vectors.js';
+import { parseGpuBundle } from '../../../../src/attestation/gpu/evidence.ts';
+import type { GpuAnswers } from '../../../../src/attestation/gpu/options.ts';
+import { judgeGpus, verifyGpus } from '../../../../src/attestation/gpu/verify.ts';
+import { publicServices } from '../../../../src/attestation/public-services.ts';
+import { gpuVector, h100, seconds } from '../../../support/attestation/gpu-vectors.ts';
+import { startNvidiaServices, publishedAbout } from '../../../support/attestation/nvidia-services.ts';
+import { unhex } from '../../../support/vectors.ts';
 
 const options = { now: h100.at, nonce: h100.nonce, roots: h100.roots };
 const nothing = (): null => null;

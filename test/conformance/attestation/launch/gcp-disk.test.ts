@@ -3,17 +3,17 @@ import { hash } from 'node:crypto';
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { TcgRecord } from '../../../../src/attestation/event-log/tcg-log.js';
-import { ByteSource, type Digests, digestsOf } from '../../../../src/attestation/launch/image-files/byte-source.js';
-import { type GcpEvents, gcpRegisters } from '../../../../src/attestation/launch/image-files/gcp-disk.js';
-import { readPartitionTable } from '../../../../src/attestation/launch/image-files/partition-table.js';
-import { rtmrsOf } from '../../../../src/attestation/tdx/quote.js';
-import { withDiskFile } from '../../../../src/cli/image/disk-file.js';
-import { capture, captureJson, CAPTURES } from '../../../support/conformance.js';
-import { partitionDisk } from '../../../support/firmware/disk.js';
-import { digestOf, isInPcr2, recordsOf, replay } from '../../../support/firmware/google-registers.js';
-import { temporaryFolder } from '../../../support/images/small-image.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import type { TcgRecord } from '../../../../src/attestation/event-log/tcg-log.ts';
+import { ByteSource, type Digests, digestsOf } from '../../../../src/attestation/launch/image-files/byte-source.ts';
+import { type GcpEvents, gcpRegisters } from '../../../../src/attestation/launch/image-files/gcp-disk.ts';
+import { readPartitionTable } from '../../../../src/attestation/launch/image-files/partition-table.ts';
+import { rtmrsOf } from '../../../../src/attestation/tdx/quote.ts';
+import { withDiskFile } from '../../../../src/cli/image/disk-file.ts';
+import { capture, captureJson, CAPTURES } from '../../../support/conformance.ts';
+import { partitionDisk } from '../../../support/firmware/disk.ts';
+import { digestOf, isInPcr2, recordsOf, replay } from '../../../support/firmware/google-registers.ts';
+import { temporaryFolder } from '../../../support/images/small-image.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 interface Transcript extends Record<'pcr2' | 'rtmr1' | 'rtmr2' | 'partition_table_event', string> {
   readonly pcr2_events: readonly string[];

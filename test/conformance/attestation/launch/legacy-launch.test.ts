@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest';
-import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
-import { replayRtmr } from '../../../../src/attestation/event-log/replay.js';
-import { vmConfigFields } from '../../../../src/attestation/evidence/vm-config.js';
-import { machineShapeOf } from '../../../../src/attestation/launch/acpi/shape.js';
-import { acpiDigests } from '../../../../src/attestation/launch/acpi/tables.js';
-import { parseTdxImage } from '../../../../src/attestation/launch/tdx-document.js';
-import { tdxMachineOf, tdxRegisters } from '../../../../src/attestation/launch/tdx-registers.js';
-import { tdReportOf } from '../../../../src/attestation/tdx/quote.js';
-import { captureJson } from '../../../support/conformance.js';
-import { hex, unhex, vector } from '../../../support/vectors.js';
+import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.ts';
+import { replayRtmr } from '../../../../src/attestation/event-log/replay.ts';
+import { vmConfigFields } from '../../../../src/attestation/evidence/vm-config.ts';
+import { machineShapeOf } from '../../../../src/attestation/launch/acpi/shape.ts';
+import { acpiDigests } from '../../../../src/attestation/launch/acpi/tables.ts';
+import { parseTdxImage } from '../../../../src/attestation/launch/tdx-document.ts';
+import { tdxMachineOf, tdxRegisters } from '../../../../src/attestation/launch/tdx-registers.ts';
+import { tdReportOf } from '../../../../src/attestation/tdx/quote.ts';
+import { captureJson } from '../../../support/conformance.ts';
+import { hex, unhex, vector } from '../../../support/vectors.ts';
 
 // Machines of variant legacy bring no measurements of their image: they are computed from its files.
 

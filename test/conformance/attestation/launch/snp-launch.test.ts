@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { snpLaunchDigest } from '../../../../src/attestation/launch/snp-digest.js';
-import { parseSnpMeasurement } from '../../../../src/attestation/launch/snp-document.js';
-import { checkSnpLaunch } from '../../../../src/attestation/launch/snp-launch.js';
-import { parseSnpReport, type SnpReport } from '../../../../src/attestation/sev-snp/report.js';
-import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { captureJson } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { snpLaunchDigest } from '../../../../src/attestation/launch/snp-digest.ts';
+import { parseSnpMeasurement } from '../../../../src/attestation/launch/snp-document.ts';
+import { checkSnpLaunch } from '../../../../src/attestation/launch/snp-launch.ts';
+import { parseSnpReport, type SnpReport } from '../../../../src/attestation/sev-snp/report.ts';
+import { decodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { captureJson } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 interface Case {
   readonly name: string;

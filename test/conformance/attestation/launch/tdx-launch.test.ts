@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
-import { parseFirmwareMemory, tdHob } from '../../../../src/attestation/launch/td-hob.js';
-import { checkTdxLaunch, type Unchecked } from '../../../../src/attestation/launch/tdx-launch.js';
-import { sha384 } from '../../../../src/attestation/launch/sha384.js';
-import { type TdReport, tdReportOf } from '../../../../src/attestation/tdx/quote.js';
-import { captureJson } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.ts';
+import { parseFirmwareMemory, tdHob } from '../../../../src/attestation/launch/td-hob.ts';
+import { checkTdxLaunch, type Unchecked } from '../../../../src/attestation/launch/tdx-launch.ts';
+import { sha384 } from '../../../../src/attestation/launch/sha384.ts';
+import { type TdReport, tdReportOf } from '../../../../src/attestation/tdx/quote.ts';
+import { captureJson } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 interface Registers {
   readonly mrtd: string;

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { isDebugEnclave, verifyNsmDocument } from '../../../../src/attestation/nitro/verify.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { capture } from '../../../support/conformance.js';
+import { isDebugEnclave, verifyNsmDocument } from '../../../../src/attestation/nitro/verify.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { decodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { capture } from '../../../support/conformance.ts';
 
 function realDocument(file: string): Uint8Array {
   const { platform } = decodeAttestation(capture(`nitro/${file}`));

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { parsePemChain } from '../../../../src/lib/x509/pem.js';
-import { attestationIn } from '../../../support/attestation/certificate-evidence.js';
-import { captureText } from '../../../support/conformance.js';
+import { parsePemChain } from '../../../../src/lib/x509/pem.ts';
+import { attestationIn } from '../../../support/attestation/certificate-evidence.ts';
+import { captureText } from '../../../support/conformance.ts';
 
 function der(pem: string): Uint8Array {
   const [first] = parsePemChain(pem, 4);

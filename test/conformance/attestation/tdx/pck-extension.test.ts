@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../../src/attestation/tdx/pck-extension.js';
-import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
-import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import type { Certificate } from '../../../../src/lib/x509/certificate.js';
-import { parsePemChain } from '../../../../src/lib/x509/pem.js';
-import { capture } from '../../../support/conformance.js';
-import { hex } from '../../../support/vectors.js';
+import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../../src/attestation/tdx/pck-extension.ts';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.ts';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import type { Certificate } from '../../../../src/lib/x509/certificate.ts';
+import { parsePemChain } from '../../../../src/lib/x509/pem.ts';
+import { capture } from '../../../support/conformance.ts';
+import { hex } from '../../../support/vectors.ts';
 
 function leafOf(quote: string): Certificate {
   const [leaf = new Uint8Array()] = parsePemChain(

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
-import type { TdReport } from '../../../../src/attestation/tdx/quote.js';
-import { quote as makeQuote } from '../../../support/attestation/mini-platform.js';
-import { capture, captureText } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.ts';
+import type { TdReport } from '../../../../src/attestation/tdx/quote.ts';
+import { quote as makeQuote } from '../../../support/attestation/mini-platform.ts';
+import { capture, captureText } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 const v4 = capture('tdx/v4-uptodate.quote');
 const v5 = capture('tdx/v5-td15.quote');

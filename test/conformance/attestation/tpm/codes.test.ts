@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { parseTpmAttest } from '../../../../src/attestation/tpm/attest.js';
-import { capture } from '../../../support/conformance.js';
-import { hex } from '../../../support/vectors.js';
+import { parseTpmAttest } from '../../../../src/attestation/tpm/attest.ts';
+import { capture } from '../../../support/conformance.ts';
+import { hex } from '../../../support/vectors.ts';
 
 describe('TPMS_ATTEST', () => {
   it('of a real TPM', () => {

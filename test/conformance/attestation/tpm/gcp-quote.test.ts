@@ -1,16 +1,16 @@
 import { expect, it } from 'vitest';
-import { GCP_FIRMWARE_PCR0 } from '../../../../src/attestation/appraisal/known-images.js';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { parseTpmAttest } from '../../../../src/attestation/tpm/attest.js';
-import { gcpProjectOf } from '../../../../src/attestation/tpm/gcp-project.js';
-import { checkedPcrs, quotedPcr } from '../../../../src/attestation/tpm/pcrs.js';
-import { checkTpmSignature } from '../../../../src/attestation/tpm/signature.js';
-import { children, readDer, TAG } from '../../../../src/lib/encoding/der.js';
-import { hex, readHex } from '../../../../src/lib/encoding/hex.js';
-import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import { verifyPath } from '../../../../src/lib/x509/path.js';
-import { parsePemChain } from '../../../../src/lib/x509/pem.js';
-import { captureJson } from '../../../support/conformance.js';
+import { GCP_FIRMWARE_PCR0 } from '../../../../src/attestation/appraisal/known-images.ts';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import { parseTpmAttest } from '../../../../src/attestation/tpm/attest.ts';
+import { gcpProjectOf } from '../../../../src/attestation/tpm/gcp-project.ts';
+import { checkedPcrs, quotedPcr } from '../../../../src/attestation/tpm/pcrs.ts';
+import { checkTpmSignature } from '../../../../src/attestation/tpm/signature.ts';
+import { children, readDer, TAG } from '../../../../src/lib/encoding/der.ts';
+import { hex, readHex } from '../../../../src/lib/encoding/hex.ts';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import { verifyPath } from '../../../../src/lib/x509/path.ts';
+import { parsePemChain } from '../../../../src/lib/x509/pem.ts';
+import { captureJson } from '../../../support/conformance.ts';
 
 const { nonce, pcrs, attestation } = captureJson<{
   nonce: string;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
-import { decodeAttestation, encodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { stripForCertificate, stripForQuoteAnswer } from '../../../../src/attestation/wire/strip.js';
-import { capture, captureJson } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.ts';
+import { decodeAttestation, encodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { stripForCertificate, stripForQuoteAnswer } from '../../../../src/attestation/wire/strip.ts';
+import { capture, captureJson } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 describe('byte-exact both ways', () => {
   it.each(['guest-agent/attestation.bin', 'nitro/versioned-v0-app.bin', 'nitro/versioned-v0-2.bin'])(

@@ -1,16 +1,16 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { GpuSource } from '../../../../src/attestation/evidence/gpu-source.js';
-import { parseGpuBundle } from '../../../../src/attestation/gpu/evidence.js';
-import { parseReport } from '../../../../src/attestation/gpu/report.js';
-import { verifyGpus } from '../../../../src/attestation/gpu/verify.js';
-import { nvidiaRoots } from '../../../../src/attestation/roots/nvidia-roots.js';
-import { deviceGpus, GPU_DEFAULTS } from '../../../../src/attester/gpu/device-gpus.js';
-import { CHALLENGE as NONCE } from '../../../support/attestation/gpu-machine.js';
-import { capture } from '../../../support/conformance.js';
-import { clock } from '../../../support/development-kms.js';
-import { scratch } from '../../../support/native/addon.js';
+import type { GpuSource } from '../../../../src/attestation/evidence/gpu-source.ts';
+import { parseGpuBundle } from '../../../../src/attestation/gpu/evidence.ts';
+import { parseReport } from '../../../../src/attestation/gpu/report.ts';
+import { verifyGpus } from '../../../../src/attestation/gpu/verify.ts';
+import { nvidiaRoots } from '../../../../src/attestation/roots/nvidia-roots.ts';
+import { deviceGpus, GPU_DEFAULTS } from '../../../../src/attester/gpu/device-gpus.ts';
+import { CHALLENGE as NONCE } from '../../../support/attestation/gpu-machine.ts';
+import { capture } from '../../../support/conformance.ts';
+import { clock } from '../../../support/development-kms.ts';
+import { scratch } from '../../../support/native/addon.ts';
 
 let folder = '';
 const at = (name: string): string => join(folder, name);

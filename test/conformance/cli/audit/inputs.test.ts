@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
-import { dstack } from '../../../support/bin/run-dstack.js';
-import { capturePath } from '../../../support/conformance.js';
+import { dstack } from '../../../support/bin/run-dstack.ts';
+import { capturePath } from '../../../support/conformance.ts';
 
 const ROOT = '02e4a61063dba942829b3dcdf04b4c92c09d7687450ab7b800fa874b976c89ff87';
 const BOTH_RELEASES = /^\{"n":4,.*\n\{"n":5,.*\n$/;

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { callInWords } from '../../../../src/cli/chain/call-words.js';
-import { proposalIn } from '../../../../src/cli/chain/timelock.js';
-import type { Hex } from '../../../../src/kms/policy/chain/abi.js';
-import { recorded, type RecordedTransaction } from '../../../support/chain/exchanges.js';
+import { callInWords } from '../../../../src/cli/chain/call-words.ts';
+import { proposalIn } from '../../../../src/cli/chain/timelock.ts';
+import type { Hex } from '../../../../src/kms/policy/chain/abi.ts';
+import { recorded, type RecordedTransaction } from '../../../support/chain/exchanges.ts';
 
 const isKnown = (data: Hex): boolean =>
   (['root', 'app'] as const).some((kind) => callInWords(kind, data).concern !== 'unknown');

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { runCollateralFetch } from '../../../../src/cli/collateral/fetch.js';
-import { runCollateralShow } from '../../../../src/cli/collateral/show.js';
-import { recordedGpuAnswers } from '../../../../src/attestation/gpu/recorded-answers.js';
-import { judgeGpus } from '../../../../src/attestation/gpu/verify.js';
-import { h100 } from '../../../support/attestation/gpu-vectors.js';
-import { startNvidiaServices, publishedAbout } from '../../../support/attestation/nvidia-services.js';
-import { directory, fakes, file, io, NO_OPTIONS, places, useFixture } from '../../../support/cli/collateral-fixture.js';
+import { runCollateralFetch } from '../../../../src/cli/collateral/fetch.ts';
+import { runCollateralShow } from '../../../../src/cli/collateral/show.ts';
+import { recordedGpuAnswers } from '../../../../src/attestation/gpu/recorded-answers.ts';
+import { judgeGpus } from '../../../../src/attestation/gpu/verify.ts';
+import { h100 } from '../../../support/attestation/gpu-vectors.ts';
+import { startNvidiaServices, publishedAbout } from '../../../support/attestation/nvidia-services.ts';
+import { directory, fakes, file, io, NO_OPTIONS, places, useFixture } from '../../../support/cli/collateral-fixture.ts';
 
 useFixture();
 

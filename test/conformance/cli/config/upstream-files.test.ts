@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { checkConfig } from '../../../../src/cli/config/check.js';
-import { completedConfig } from '../../../support/kms/completed-config.js';
-import { loadConfigFile } from '../../../../src/lib/config/load-file.js';
-import { capturePath } from '../../../support/conformance.js';
+import { checkConfig } from '../../../../src/cli/config/check.ts';
+import { completedConfig } from '../../../support/kms/completed-config.ts';
+import { loadConfigFile } from '../../../../src/lib/config/load-file.ts';
+import { capturePath } from '../../../support/conformance.ts';
 
 const UPSTREAM = capturePath('field/config/kms-0.6.toml');
 

@@ -2,12 +2,12 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
-import { gcloud } from '../../../../src/cli/fleet/machines/gcp/tools.js';
-import { runProgram } from '../../../support/machine/cloud/gcloud/command-line.js';
-import { gcloudCommands } from '../../../support/machine/cloud/gcloud/commands.js';
-import { Google } from '../../../support/machine/cloud/google.js';
-import { scratch } from '../../../support/native/addon.js';
-import { captureText } from '../../../support/conformance.js';
+import { gcloud } from '../../../../src/cli/fleet/machines/gcp/tools.ts';
+import { runProgram } from '../../../support/machine/cloud/gcloud/command-line.ts';
+import { gcloudCommands } from '../../../support/machine/cloud/gcloud/commands.ts';
+import { Google } from '../../../support/machine/cloud/google.ts';
+import { scratch } from '../../../support/native/addon.ts';
+import { captureText } from '../../../support/conformance.ts';
 
 interface Recorded {
   readonly command: string;

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { dstack } from '../../../support/bin/run-dstack.js';
-import { capture, capturePath } from '../../../support/conformance.js';
-import { UNPATCHED_RTMR1 } from '../../../support/images/image-variants.js';
-import { temporaryFolder } from '../../../support/images/small-image.js';
-import { ONE_CHECK } from '../../../support/verifier/one-check.js';
+import { dstack } from '../../../support/bin/run-dstack.ts';
+import { capture, capturePath } from '../../../support/conformance.ts';
+import { UNPATCHED_RTMR1 } from '../../../support/images/image-variants.ts';
+import { temporaryFolder } from '../../../support/images/small-image.ts';
+import { ONE_CHECK } from '../../../support/verifier/one-check.ts';
 
 const field = (path: string): string => capturePath(`field/${path}`);
 

@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
-import { tdxMeasurements } from '../../../../src/attestation/evidence/measurements.js';
-import { legacyAttestation } from '../../../../src/attestation/ra-tls/legacy-evidence.js';
-import { tdReportOf } from '../../../../src/attestation/tdx/quote.js';
-import { applicationValues } from '../../../../src/cli/image/application-values.js';
-import { bootVariants } from '../../../../src/cli/image/boot-variants.js';
-import { readCompose } from '../../../../src/cli/image/compose-file.js';
-import { releaseOf } from '../../../../src/cli/image/release.js';
-import { capture, captureJson } from '../../../support/conformance.js';
-import { hex, unhex } from '../../../support/vectors.js';
+import { tdxMeasurements } from '../../../../src/attestation/evidence/measurements.ts';
+import { legacyAttestation } from '../../../../src/attestation/ra-tls/legacy-evidence.ts';
+import { tdReportOf } from '../../../../src/attestation/tdx/quote.ts';
+import { applicationValues } from '../../../../src/cli/image/application-values.ts';
+import { bootVariants } from '../../../../src/cli/image/boot-variants.ts';
+import { readCompose } from '../../../../src/cli/image/compose-file.ts';
+import { releaseOf } from '../../../../src/cli/image/release.ts';
+import { capture, captureJson } from '../../../support/conformance.ts';
+import { hex, unhex } from '../../../support/vectors.ts';
 
 it('predicts mr_aggregated of a real machine with the events of 0.5.5 from its compose file', () => {
   const answer = captureJson<{ quote: string; event_log: unknown }>('field/answers/log-as-array.json');

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { ACCEPTED, refused, verifyOn } from '../../../support/cli/verify-files.js';
-import { capture } from '../../../support/conformance.js';
-import { hex } from '../../../support/vectors.js';
-import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
+import { decodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { ACCEPTED, refused, verifyOn } from '../../../support/cli/verify-files.ts';
+import { capture } from '../../../support/conformance.ts';
+import { hex } from '../../../support/vectors.ts';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.ts';
 
 const verify = verifyOn(capture);
 

@@ -2,10 +2,10 @@
 // captures, so a stand-in root signs Google's intermediate.
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import type { VerifyCommandOptions } from '../../../../src/cli/verify/command.js';
-import { ACCEPTED, refused, verifyOn } from '../../../support/cli/verify-files.js';
-import { capture, captureJson } from '../../../support/conformance.js';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.ts';
+import type { VerifyCommandOptions } from '../../../../src/cli/verify/command.ts';
+import { ACCEPTED, refused, verifyOn } from '../../../support/cli/verify-files.ts';
+import { capture, captureJson } from '../../../support/conformance.ts';
 
 const FOLDER = 'reports-0.6/gcp';
 const IMAGE = '5aa762ee7cddc62174c13e1081d56f7ab2a9aebc513973a1d63b3775fda250ec';

@@ -1,11 +1,11 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { parseNsmDocument } from '../../../../src/attestation/nitro/document.js';
-import { sha256 } from '../../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { capture, captureJson, capturePath } from '../../../support/conformance.js';
-import { ONE_CHECK } from '../../../support/verifier/one-check.js';
+import { parseNsmDocument } from '../../../../src/attestation/nitro/document.ts';
+import { sha256 } from '../../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { capture, captureJson, capturePath } from '../../../support/conformance.ts';
+import { ONE_CHECK } from '../../../support/verifier/one-check.ts';
 
 // `dstack verify` on evidence of NitroTPMs and Nitro Enclaves that this project did not make.
 

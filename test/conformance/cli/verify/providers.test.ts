@@ -1,7 +1,7 @@
 // Whole answers of Phala Cloud and of a gateway, from real machines.
 import { expect, it } from 'vitest';
-import { verifyOn } from '../../../support/cli/verify-files.js';
-import { capture } from '../../../support/conformance.js';
+import { verifyOn } from '../../../support/cli/verify-files.ts';
+import { capture } from '../../../support/conformance.ts';
 
 const GIVEN = { collateral: 'collateral.json', at: '2026-12-30T10:00' };
 const verify = verifyOn((name) => capture(`reports-0.8/answers/${name}`));

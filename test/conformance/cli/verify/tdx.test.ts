@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { parseDeviceChain, parseGpuBundle } from '../../../../src/attestation/gpu/evidence.js';
-import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.js';
-import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
+import { parseDeviceChain, parseGpuBundle } from '../../../../src/attestation/gpu/evidence.ts';
+import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.ts';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.ts';
 
 const DSTACK = join(import.meta.dirname, '../../../../bin/dstack.mjs');
 

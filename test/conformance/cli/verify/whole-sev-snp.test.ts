@@ -1,9 +1,9 @@
 // A whole attestation of upstream dstack 0.6.1 on a real machine. It answers no challenge, and pins no KMS.
 import { expect, it } from 'vitest';
-import type { VerifyCommandOptions } from '../../../../src/cli/verify/command.js';
-import { optionsOfSteps } from '../../../support/cli/next-steps.js';
-import { verifyOn } from '../../../support/cli/verify-files.js';
-import { capture } from '../../../support/conformance.js';
+import type { VerifyCommandOptions } from '../../../../src/cli/verify/command.ts';
+import { optionsOfSteps } from '../../../support/cli/next-steps.ts';
+import { verifyOn } from '../../../support/cli/verify-files.ts';
+import { capture } from '../../../support/conformance.ts';
 
 const APP_ID = '969a8c14c9e13420705b19c7246aeed27897e7ea';
 const COMPOSE_HASH = '6d1fd54242797994d6877fcb31d6738d00b8973aee5b073fceb30a0cf94ab2b9';

@@ -1,19 +1,19 @@
 import type { DescMethod, DescService } from '@bufbuild/protobuf';
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { GuestAgent } from '../../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { GuestApi } from '../../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import { Tappd } from '../../../../gen/dstack/guestagent/v1/tappd_pb.js';
-import { Worker } from '../../../../gen/dstack/guestagent/v1/worker_pb.js';
-import { decodePrpcBinary } from '../../../../src/http/prpc/decode-request.js';
-import { decodePrpcJson } from '../../../../src/http/prpc/decode-json.js';
-import { decodePrpcQuery } from '../../../../src/http/prpc/decode-query.js';
-import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../../src/http/prpc/encode-error.js';
-import { encodePrpcJson } from '../../../../src/http/prpc/encode-json.js';
-import { prpcMethodName } from '../../../../src/http/prpc/method-name.js';
-import { prpcMode } from '../../../../src/http/prpc/mode.js';
-import { captureText } from '../../../support/conformance.js';
-import { refusal } from '../../../support/http/message-of.js';
+import { GuestAgent } from '../../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { GuestApi } from '../../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import { Tappd } from '../../../../gen/dstack/guestagent/v1/tappd_pb.ts';
+import { Worker } from '../../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import { decodePrpcBinary } from '../../../../src/http/prpc/decode-request.ts';
+import { decodePrpcJson } from '../../../../src/http/prpc/decode-json.ts';
+import { decodePrpcQuery } from '../../../../src/http/prpc/decode-query.ts';
+import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../../src/http/prpc/encode-error.ts';
+import { encodePrpcJson } from '../../../../src/http/prpc/encode-json.ts';
+import { prpcMethodName } from '../../../../src/http/prpc/method-name.ts';
+import { prpcMode } from '../../../../src/http/prpc/mode.ts';
+import { captureText } from '../../../support/conformance.ts';
+import { refusal } from '../../../support/http/message-of.ts';
 
 /** A recorded exchange with the existing guest agent (test/vectors/README.md). */
 interface Exchange {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { BootstrapResponseSchema } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { bootstrapResponse } from '../../../../src/kms/handlers/bootstrap-response.js';
-import { encodePrpcJson } from '../../../../src/http/prpc/encode-json.js';
-import { bootstrapInfoJson, parseBootstrapInfo } from '../../../../src/kms/keys/bootstrap-info.js';
-import { captureText } from '../../../support/conformance.js';
+import { BootstrapResponseSchema } from '../../../../gen/dstack/kms/v1/onboard_pb.ts';
+import { bootstrapResponse } from '../../../../src/kms/handlers/bootstrap-response.ts';
+import { encodePrpcJson } from '../../../../src/http/prpc/encode-json.ts';
+import { bootstrapInfoJson, parseBootstrapInfo } from '../../../../src/kms/keys/bootstrap-info.ts';
+import { captureText } from '../../../support/conformance.ts';
 
 describe('bootstrap-info.json', () => {
   const text = captureText('kms/dir/bootstrap-info.json');

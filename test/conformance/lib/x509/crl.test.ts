@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { parseCrl, serialKey } from '../../../../src/lib/x509/crl.js';
-import { captureJson } from '../../../support/conformance.js';
+import { parseCrl, serialKey } from '../../../../src/lib/x509/crl.ts';
+import { captureJson } from '../../../support/conformance.ts';
 
 describe('parseCrl', () => {
   test('reads a list of Intel', () => {

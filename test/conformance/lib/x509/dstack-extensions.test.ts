@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { octetString } from '../../../../src/lib/encoding/der-write.js';
-import { encodeAppInfo } from '../../../../src/lib/x509/app-info-extension.js';
-import { hex, toHex } from '../../../support/bytes.js';
-import { certificateOf } from '../../../support/x509/recorded-kms.js';
-import { recordedSignCerts } from '../../../support/x509/recorded-sign-certs.js';
-import { readAppInfo } from '../../../support/x509/app-extensions.js';
+import { octetString } from '../../../../src/lib/encoding/der-write.ts';
+import { encodeAppInfo } from '../../../../src/lib/x509/app-info-extension.ts';
+import { hex, toHex } from '../../../support/bytes.ts';
+import { certificateOf } from '../../../support/x509/recorded-kms.ts';
+import { recordedSignCerts } from '../../../support/x509/recorded-sign-certs.ts';
+import { readAppInfo } from '../../../support/x509/app-extensions.ts';
 
 describe('app info', () => {
   it('in a certificate an existing KMS issued reads, and writes back to the same bytes', () => {

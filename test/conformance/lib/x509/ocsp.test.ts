@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { type Certificate, parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import { verifyCertificateStatus } from '../../../../src/lib/x509/ocsp.js';
-import { ocspRequest } from '../../../../src/lib/x509/ocsp-request.js';
-import { gpuChain, gpuVector, seconds } from '../../../support/attestation/gpu-vectors.js';
+import { type Certificate, parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import { verifyCertificateStatus } from '../../../../src/lib/x509/ocsp.ts';
+import { ocspRequest } from '../../../../src/lib/x509/ocsp-request.ts';
+import { gpuChain, gpuVector, seconds } from '../../../support/attestation/gpu-vectors.ts';
 
 const chain = gpuChain(gpuVector('h100-550/chain.pem')).map(parseCertificate);
 const about = (i: number): { certificate: Certificate; issuer: Certificate } => {

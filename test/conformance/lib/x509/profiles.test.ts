@@ -1,25 +1,25 @@
 import { describe, expect, it } from 'vitest';
-import type { P256Key } from '../../../../src/lib/crypto/p256.js';
-import { children, expectTag, readDer } from '../../../../src/lib/encoding/der.js';
-import { contextConstructed, sequence } from '../../../../src/lib/encoding/der-write.js';
-import { loadCertificateAuthority } from '../../../../src/lib/x509/certificate-authority.js';
-import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import type { Certificate } from '../../../../src/lib/x509/certificate.js';
-import { decodeCsr } from '../../../../src/lib/x509/csr.js';
-import { readEvidence, readSpecialUsage } from '../../../../src/lib/x509/dstack-extensions.js';
-import { issueAppCa, issueAppLeaf, issueKmsRpc } from '../../../../src/lib/x509/profiles.js';
-import { hex, toHex } from '../../../support/bytes.js';
-import { captureText } from '../../../support/conformance.js';
-import { appCaKey } from '../../../support/x509/app-ca-key.js';
+import type { P256Key } from '../../../../src/lib/crypto/p256.ts';
+import { children, expectTag, readDer } from '../../../../src/lib/encoding/der.ts';
+import { contextConstructed, sequence } from '../../../../src/lib/encoding/der-write.ts';
+import { loadCertificateAuthority } from '../../../../src/lib/x509/certificate-authority.ts';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import type { Certificate } from '../../../../src/lib/x509/certificate.ts';
+import { decodeCsr } from '../../../../src/lib/x509/csr.ts';
+import { readEvidence, readSpecialUsage } from '../../../../src/lib/x509/dstack-extensions.ts';
+import { issueAppCa, issueAppLeaf, issueKmsRpc } from '../../../../src/lib/x509/profiles.ts';
+import { hex, toHex } from '../../../support/bytes.ts';
+import { captureText } from '../../../support/conformance.ts';
+import { appCaKey } from '../../../support/x509/app-ca-key.ts';
 import {
   certificateOf,
   directoryCertificate,
   directoryKey,
   directoryText,
   validityOf,
-} from '../../../support/x509/recorded-kms.js';
-import { recordedSignCerts } from '../../../support/x509/recorded-sign-certs.js';
-import { readAppId, readAppInfo } from '../../../support/x509/app-extensions.js';
+} from '../../../support/x509/recorded-kms.ts';
+import { recordedSignCerts } from '../../../support/x509/recorded-sign-certs.ts';
+import { readAppId, readAppInfo } from '../../../support/x509/app-extensions.ts';
 
 /**
  * Checks that all bytes but the signature value and the authority key identifier, which upstream dstack omits, equal

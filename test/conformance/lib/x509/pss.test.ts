@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { snpRoot } from '../../../../src/attestation/sev-snp/root.js';
-import { type Certificate, parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import { publicKeyOf } from '../../../../src/lib/x509/path.js';
-import { parsePemChain } from '../../../../src/lib/x509/pem.js';
-import { isPssSha384, isSignedBy } from '../../../../src/lib/x509/signature.js';
-import { captureText } from '../../../support/conformance.js';
+import { snpRoot } from '../../../../src/attestation/sev-snp/root.ts';
+import { type Certificate, parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import { publicKeyOf } from '../../../../src/lib/x509/path.ts';
+import { parsePemChain } from '../../../../src/lib/x509/pem.ts';
+import { isPssSha384, isSignedBy } from '../../../../src/lib/x509/signature.ts';
+import { captureText } from '../../../support/conformance.ts';
 
 const [asvk, ark] = parsePemChain(captureText('sev-snp/genoa-vlek-chain.pem'), 2).map(parseCertificate) as [
   Certificate,

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { bytecode, IMPLEMENTATION_SLOT } from '../../../../src/cli/dev/chain/development-chain.js';
-import { messageChain } from '../../../../src/lib/errors/base.js';
-import { type AbiValue, contractFunction, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
-import type { ChainPolicy } from '../../../../src/kms/policy/chain/chain-policy.js';
-import { epochCall } from '../../../../src/kms/policy/chain/requests.js';
+import { bytecode, IMPLEMENTATION_SLOT } from '../../../../src/cli/dev/chain/development-chain.ts';
+import { messageChain } from '../../../../src/lib/errors/base.ts';
+import { type AbiValue, contractFunction, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.ts';
+import type { ChainPolicy } from '../../../../src/kms/policy/chain/chain-policy.ts';
+import { epochCall } from '../../../../src/kms/policy/chain/requests.ts';
 import {
   activateRoot,
   addRoot,
@@ -15,10 +15,10 @@ import {
   MEASUREMENT,
   OS_IMAGE,
   steppedPolicy,
-} from '../../../support/chain/machines.js';
-import { distant } from '../../../support/chain/providers.js';
-import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.js';
-import { startTestChain, type TestChain } from '../../../support/chain/test-chain.js';
+} from '../../../support/chain/machines.ts';
+import { distant } from '../../../support/chain/providers.ts';
+import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.ts';
+import { startTestChain, type TestChain } from '../../../support/chain/test-chain.ts';
 
 let node: TestChain;
 let honest: Behaviour;

@@ -2,16 +2,16 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
-import { PolicyError } from '../../../../src/lib/errors/policy-error.js';
-import { atNewestBlock } from '../../../../src/cli/chain/newest-view.js';
-import type { View } from '../../../../src/kms/policy/chain/block.js';
-import { Chain } from '../../../../src/kms/policy/chain/chain.js';
-import { couldNotAsk } from '../../../../src/kms/policy/chain/quorum.js';
-import { filled } from '../../../support/chain/machines.js';
-import { startProxy } from '../../../support/chain/rpc-proxy.js';
-import { fakeTiming } from '../../../support/fake-timing.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.ts';
+import { PolicyError } from '../../../../src/lib/errors/policy-error.ts';
+import { atNewestBlock } from '../../../../src/cli/chain/newest-view.ts';
+import type { View } from '../../../../src/kms/policy/chain/block.ts';
+import { Chain } from '../../../../src/kms/policy/chain/chain.ts';
+import { couldNotAsk } from '../../../../src/kms/policy/chain/quorum.ts';
+import { filled } from '../../../support/chain/machines.ts';
+import { startProxy } from '../../../support/chain/rpc-proxy.ts';
+import { fakeTiming } from '../../../support/fake-timing.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 /** Returns the block of an endpoint for a tag or a number. The hash defaults to one made from the number. */
 type Node = (block: string) => { number: number; hash?: number; age?: number };

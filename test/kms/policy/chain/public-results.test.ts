@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { Allowance } from '../../../../src/kms/policy/chain/allowance.js';
+import { Allowance } from '../../../../src/kms/policy/chain/allowance.ts';
 import {
   activateRoot,
   addRoot,
@@ -11,9 +11,9 @@ import {
   MEASUREMENT,
   OS_IMAGE,
   steppedPolicy,
-} from '../../../support/chain/machines.js';
-import { type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.js';
-import { startTestChain, type TestChain } from '../../../support/chain/test-chain.js';
+} from '../../../support/chain/machines.ts';
+import { type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.ts';
+import { startTestChain, type TestChain } from '../../../support/chain/test-chain.ts';
 
 let node: TestChain;
 

@@ -1,8 +1,8 @@
 // Endpoints answer in the order in which they are listed, and null stands for a failure.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
-import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
+import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.ts';
+import { Quorum } from '../../../../src/kms/policy/chain/quorum.ts';
 
 function inOrder<T>(answers: readonly (T | null)[], needed: number) {
   const endpoints = answers.map((_, at) => ({ origin: `e${at}`, counts: { dissents: 0 } }) as Endpoint);

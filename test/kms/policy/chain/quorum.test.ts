@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import type { PolicyError } from '../../../../src/lib/errors/policy-error.js';
+import type { PolicyError } from '../../../../src/lib/errors/policy-error.ts';
 import {
   activateRoot,
   addRoot,
@@ -11,9 +11,9 @@ import {
   MACHINE,
   OS_IMAGE,
   steppedPolicy,
-} from '../../../support/chain/machines.js';
-import { type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.js';
-import { startTestChain, type TestChain } from '../../../support/chain/test-chain.js';
+} from '../../../support/chain/machines.ts';
+import { type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.ts';
+import { startTestChain, type TestChain } from '../../../support/chain/test-chain.ts';
 
 const DECISIONS = Number(process.env['CHAIN_DECISIONS'] ?? 400);
 const SEED = process.env['CHAIN_SEED'] ?? '1';

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { contractFunction, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
-import { anyMachineCall, epochCall, oldCall } from '../../../../src/kms/policy/chain/requests.js';
-import { APP_ID, COMPOSE, DEVICE, filled, MACHINE, MEASUREMENT, OS_IMAGE } from '../../../support/chain/machines.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import { contractFunction, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.ts';
+import { anyMachineCall, epochCall, oldCall } from '../../../../src/kms/policy/chain/requests.ts';
+import { APP_ID, COMPOSE, DEVICE, filled, MACHINE, MEASUREMENT, OS_IMAGE } from '../../../support/chain/machines.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 const APP = { as: 'app', info: MACHINE, operation: 'app_get_key' } as const;
 const SENT = [APP_ID, COMPOSE, ZERO_ADDRESS, DEVICE, MEASUREMENT, ZERO_HASH, OS_IMAGE, 'UpToDate', []];

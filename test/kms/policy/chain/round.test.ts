@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import type { View } from '../../../../src/kms/policy/chain/block.js';
-import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
-import { couldNotAsk, Quorum } from '../../../../src/kms/policy/chain/quorum.js';
-import { confirmedByAll, type Question, Round } from '../../../../src/kms/policy/chain/round.js';
-import { NoVote } from '../../../../src/kms/policy/chain/votes.js';
-import { PolicyError } from '../../../../src/lib/errors/policy-error.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import type { View } from '../../../../src/kms/policy/chain/block.ts';
+import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.ts';
+import { couldNotAsk, Quorum } from '../../../../src/kms/policy/chain/quorum.ts';
+import { confirmedByAll, type Question, Round } from '../../../../src/kms/policy/chain/round.ts';
+import { NoVote } from '../../../../src/kms/policy/chain/votes.ts';
+import { PolicyError } from '../../../../src/lib/errors/policy-error.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 /** All endpoints must agree. Each has its own head, and has confirmed the block two before it. */
 function roundOf(...answers: [head: number, answer: string | Error][]) {

@@ -1,10 +1,10 @@
 // One provider is stuck and another is of little use, with default settings. Anvil finalizes a block after 64 more.
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.js';
-import type { Hex } from '../../../../src/kms/policy/chain/abi.js';
-import type { PolicyError } from '../../../../src/lib/errors/policy-error.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.ts';
+import type { Hex } from '../../../../src/kms/policy/chain/abi.ts';
+import type { PolicyError } from '../../../../src/lib/errors/policy-error.ts';
 import {
   activateRoot,
   addRoot,
@@ -16,10 +16,10 @@ import {
   MEASUREMENT,
   OS_IMAGE,
   steppedPolicy,
-} from '../../../support/chain/machines.js';
-import { distant, inventing, stuckAt } from '../../../support/chain/providers.js';
-import { type Behaviour, forwardTo, type RpcProxy, startProxy } from '../../../support/chain/rpc-proxy.js';
-import { startTestChain, type TestChain } from '../../../support/chain/test-chain.js';
+} from '../../../support/chain/machines.ts';
+import { distant, inventing, stuckAt } from '../../../support/chain/providers.ts';
+import { type Behaviour, forwardTo, type RpcProxy, startProxy } from '../../../support/chain/rpc-proxy.ts';
+import { startTestChain, type TestChain } from '../../../support/chain/test-chain.ts';
 
 const FINALITY = 64;
 const OTHER = { appId: filled(0xb2, 20), image: filled(6), kms: filled(0xef) };

@@ -1,16 +1,16 @@
 import { describe, expect, it } from 'vitest';
-import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
-import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
-import { Block, type View } from '../../../../src/kms/policy/chain/block.js';
-import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
-import { KMS } from '../../../../src/kms/policy/chain/functions.js';
-import type { DecisionRequest } from '../../../../src/kms/policy/chain/requests.js';
-import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
-import { decide, usesLegacyDeviceIds } from '../../../../src/kms/policy/chain/verdict.js';
-import { appEpoch } from '../../../../src/kms/policy/chain/kms-contract.js';
-import { filled, MACHINE } from '../../../support/chain/machines.js';
-import type { RpcResponse } from '../../../support/chain/rpc-proxy.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.ts';
+import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.ts';
+import { Block, type View } from '../../../../src/kms/policy/chain/block.ts';
+import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.ts';
+import { KMS } from '../../../../src/kms/policy/chain/functions.ts';
+import type { DecisionRequest } from '../../../../src/kms/policy/chain/requests.ts';
+import { Quorum } from '../../../../src/kms/policy/chain/quorum.ts';
+import { decide, usesLegacyDeviceIds } from '../../../../src/kms/policy/chain/verdict.ts';
+import { appEpoch } from '../../../../src/kms/policy/chain/kms-contract.ts';
+import { filled, MACHINE } from '../../../support/chain/machines.ts';
+import type { RpcResponse } from '../../../support/chain/rpc-proxy.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 const CONTRACT = filled(1, 20);
 const encoded = (types: string, ...values: AbiValue[]) => contractFunction(`f(${types})`)(...values).data.slice(10);

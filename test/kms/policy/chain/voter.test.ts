@@ -1,15 +1,15 @@
 // The endpoints here answer at once, with no network. `chain.test.ts` has them on sockets.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { atNewestBlock } from '../../../../src/cli/chain/newest-view.js';
-import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
-import type { View } from '../../../../src/kms/policy/chain/block.js';
-import type { Chain } from '../../../../src/kms/policy/chain/chain.js';
-import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
-import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
-import { Round } from '../../../../src/kms/policy/chain/round.js';
-import { Voter } from '../../../../src/kms/policy/chain/voter.js';
-import { filled } from '../../../support/chain/machines.js';
+import { atNewestBlock } from '../../../../src/cli/chain/newest-view.ts';
+import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.ts';
+import type { View } from '../../../../src/kms/policy/chain/block.ts';
+import type { Chain } from '../../../../src/kms/policy/chain/chain.ts';
+import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.ts';
+import { Quorum } from '../../../../src/kms/policy/chain/quorum.ts';
+import { Round } from '../../../../src/kms/policy/chain/round.ts';
+import { Voter } from '../../../../src/kms/policy/chain/voter.ts';
+import { filled } from '../../../support/chain/machines.ts';
 
 const CONTRACT = filled(1, 20);
 const CONFIG = chainOf(chainTable.parse({ rpc_urls: ['http://localhost'], kms_contract: CONTRACT, chain_id: 1 }));

@@ -6,7 +6,7 @@ import {
   readHeader,
   readQuantity,
   resultOf,
-} from '../../../../src/kms/policy/chain/votes.js';
+} from '../../../../src/kms/policy/chain/votes.ts';
 
 it.each([
   [{ code: 3, message: 'execution reverted', data: '0xAB' }, '0xab'],

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { appPlatforms } from '../../../../src/kms/policy/file/platform-denial-reasons.js';
-import { type AppRules, POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
+import { appPlatforms } from '../../../../src/kms/policy/file/platform-denial-reasons.ts';
+import { type AppRules, POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.ts';
 
 const APP = 'ab'.repeat(20);
 

@@ -1,12 +1,12 @@
 // What one reading of a policy file decides and advises. `file-policy.test.ts` has the file on a disk.
 import { describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { rootEpochHash } from '../../../../src/kms/keys/keyring.js';
-import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
-import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.js';
-import { PolicyError } from '../../../../src/lib/errors/policy-error.js';
-import { MACHINE } from '../../../support/chain/machines.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { rootEpochHash } from '../../../../src/kms/keys/keyring.ts';
+import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.ts';
+import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.ts';
+import { PolicyError } from '../../../../src/lib/errors/policy-error.ts';
+import { MACHINE } from '../../../support/chain/machines.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 const { appId, composeHash, deviceId, osImageHash, mrAggregated } = MACHINE;
 const [OTHER, OTHER_APP, VERSION] = ['0f'.repeat(32), '0f'.repeat(20), '77'.repeat(32)];

@@ -4,10 +4,10 @@ import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
-import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.js';
-import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.ts';
+import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.ts';
+import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.ts';
 
 const tdx: BootInfo = {
   teeVariant: 'dstack-tdx',

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { type BootInfo, bootInfoJson } from '../../../../src/attestation/evidence/boot-info.js';
-import { appDenialReasons } from '../../../../src/kms/policy/file/file-denial-reasons.js';
-import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
+import { type BootInfo, bootInfoJson } from '../../../../src/attestation/evidence/boot-info.ts';
+import { appDenialReasons } from '../../../../src/kms/policy/file/file-denial-reasons.ts';
+import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.ts';
 
 const tdx: BootInfo = {
   teeVariant: 'dstack-tdx',

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { uncontestedNames } from '../../../../src/kms/policy/file/identity-names.js';
-import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
-import { authorizeResponse, bootAuthResponse } from '../../../../src/kms/policy/webhook/webhook-calls.js';
+import { uncontestedNames } from '../../../../src/kms/policy/file/identity-names.ts';
+import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.ts';
+import { authorizeResponse, bootAuthResponse } from '../../../../src/kms/policy/webhook/webhook-calls.ts';
 
 const [A, B] = ['aa'.repeat(20), 'bb'.repeat(20)];
 const problems = (apps: object) => POLICY_FORMAT.understand({ apps }).problems;

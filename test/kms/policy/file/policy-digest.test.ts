@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { policyDigest } from '../../../../src/kms/policy/file/policy-digest.js';
-import { type AppRules, type GeneralRules, POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
+import { policyDigest } from '../../../../src/kms/policy/file/policy-digest.ts';
+import { type AppRules, type GeneralRules, POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.ts';
 
 const [ID, A, B] = ['ab'.repeat(20), 'aa'.repeat(32), 'bb'.repeat(32)];
 const ROOTS = [A, B].map((key) => ({ caPubkey: key, k256Pubkey: key }));

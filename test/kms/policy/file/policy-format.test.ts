@@ -2,12 +2,12 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { tryPolicy } from '../../../../src/cli/kms/check/policy.js';
-import { completedConfig } from '../../../support/kms/completed-config.js';
-import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
-import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
-import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { tryPolicy } from '../../../../src/cli/kms/check/policy.ts';
+import { completedConfig } from '../../../support/kms/completed-config.ts';
+import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.ts';
+import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.ts';
+import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.ts';
 
 const [APP, HASH] = ['ab'.repeat(20), 'c0'.repeat(32)];
 const machine: BootInfo = {

@@ -1,10 +1,10 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { NOBODY } from '../../../../src/kms/policy/webhook/webhook-generation.js';
-import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
-import { serving, withApp } from '../../../support/served-policy.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { NOBODY } from '../../../../src/kms/policy/webhook/webhook-generation.ts';
+import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
+import { serving, withApp } from '../../../support/served-policy.ts';
 
 const ON_SNP: BootInfo = { ...NOBODY, teeVariant: 'dstack-amd-sev-snp' };
 const policyAt = (url: string) => createWebhookPolicy({ url, version: '0.8.0', calls: 'authorize' });

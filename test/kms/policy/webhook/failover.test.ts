@@ -1,10 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { SeenRevision } from '../../../../src/kms/policy/seen-revision.js';
-import { FILE_CALLS, REQUEST_ID } from '../../../../src/kms/policy/webhook/webhook-calls.js';
-import { createWebhookExchange } from '../../../../src/kms/policy/webhook/webhook-exchange.js';
-import { PolicyWentBack } from '../../../../src/lib/errors/policy-error.js';
-import { SILENT } from '../../../../src/lib/log/log.js';
-import { startFakeServer } from '../../../support/http-fake.js';
+import { SeenRevision } from '../../../../src/kms/policy/seen-revision.ts';
+import { FILE_CALLS, REQUEST_ID } from '../../../../src/kms/policy/webhook/webhook-calls.ts';
+import { createWebhookExchange } from '../../../../src/kms/policy/webhook/webhook-exchange.ts';
+import { PolicyWentBack } from '../../../../src/lib/errors/policy-error.ts';
+import { SILENT } from '../../../../src/lib/log/log.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
 
 type Reply = readonly [status: number, json: object] | 'silence';
 const revision = (number: number) => ({ number, hash: String(number).repeat(64) });

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
-import { startFakeServer } from '../../../support/http-fake.js';
-import { serving, withApp } from '../../../support/served-policy.js';
+import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
+import { serving, withApp } from '../../../support/served-policy.ts';
 
 it.each([0, 1, 3_000])('any three pages in a row have all of %i marks', async (count) => {
   const ids = Array.from({ length: count }, (_, app) => (app + 1).toString(16).padStart(40, '0'));

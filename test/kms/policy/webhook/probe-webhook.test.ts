@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { probeWebhook } from '../../../../src/kms/policy/webhook/probe-webhook.js';
-import { startFakeServer } from '../../../support/http-fake.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import { probeWebhook } from '../../../../src/kms/policy/webhook/probe-webhook.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 it('a webhook is there when it answers 404, but not when it fails or hangs up', async () => {
   const server = await startFakeServer();

@@ -1,15 +1,15 @@
 // A policy service that reads a chain may quote its provider's API key. The KMS must pass it on to nobody.
 import { inspect } from 'node:util';
 import { afterAll, expect, it } from 'vitest';
-import { tryPolicy } from '../../../../src/cli/kms/check/policy.js';
-import { completedConfig } from '../../../support/kms/completed-config.js';
-import { shownText, withOriginsOnly } from '../../../../src/kms/policy/webhook/shown-text.js';
-import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
-import { sha256 } from '../../../../src/lib/crypto/sha256.js';
-import { MACHINE } from '../../../support/chain/machines.js';
-import { attestedClient, clock, machineOf, testApp } from '../../../support/development-kms.js';
-import { startFakeServer } from '../../../support/http-fake.js';
-import { Replica, STANDALONE } from '../../../support/kms/replica.js';
+import { tryPolicy } from '../../../../src/cli/kms/check/policy.ts';
+import { completedConfig } from '../../../support/kms/completed-config.ts';
+import { shownText, withOriginsOnly } from '../../../../src/kms/policy/webhook/shown-text.ts';
+import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
+import { sha256 } from '../../../../src/lib/crypto/sha256.ts';
+import { MACHINE } from '../../../support/chain/machines.ts';
+import { attestedClient, clock, machineOf, testApp } from '../../../support/development-kms.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
+import { Replica, STANDALONE } from '../../../support/kms/replica.ts';
 
 const server = await startFakeServer();
 afterAll(() => server.close());

@@ -1,13 +1,13 @@
 // What the KMS remembers about a policy service, which can be replaced, or hidden by a proxy, between two requests.
 import { hash } from 'node:crypto';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { FileCalls } from '../../../../src/kms/policy/webhook/file-calls.js';
-import { FILE_CALLS } from '../../../../src/kms/policy/webhook/webhook-calls.js';
-import type { WebhookResponse } from '../../../../src/kms/policy/webhook/webhook-exchange.js';
-import { WebhookGenerations } from '../../../../src/kms/policy/webhook/webhook-generation.js';
-import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
-import { MACHINE } from '../../../support/chain/machines.js';
-import { startFakeServer } from '../../../support/http-fake.js';
+import { FileCalls } from '../../../../src/kms/policy/webhook/file-calls.ts';
+import { FILE_CALLS } from '../../../../src/kms/policy/webhook/webhook-calls.ts';
+import type { WebhookResponse } from '../../../../src/kms/policy/webhook/webhook-exchange.ts';
+import { WebhookGenerations } from '../../../../src/kms/policy/webhook/webhook-generation.ts';
+import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
+import { MACHINE } from '../../../support/chain/machines.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
 
 function responseOf(status: number, json: object = {}, avoidAddress = (): void => undefined): WebhookResponse {
   const read: WebhookResponse['read'] = (schema) => (status === 200 ? schema.parse(json) : expect.unreachable());

@@ -1,13 +1,13 @@
 // How the answers of a policy service become decisions.
 import { afterAll, describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { SeenRevision } from '../../../../src/kms/policy/seen-revision.js';
-import { createWebhookPolicy, type WebhookOptions } from '../../../../src/kms/policy/webhook/webhook-policy.js';
-import { messageChain } from '../../../../src/lib/errors/base.js';
-import { SILENT } from '../../../../src/lib/log/log.js';
-import { MACHINE } from '../../../support/chain/machines.js';
-import { startFakeServer } from '../../../support/http-fake.js';
-import { refusedWith } from '../../../support/refused-with.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { SeenRevision } from '../../../../src/kms/policy/seen-revision.ts';
+import { createWebhookPolicy, type WebhookOptions } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
+import { messageChain } from '../../../../src/lib/errors/base.ts';
+import { SILENT } from '../../../../src/lib/log/log.ts';
+import { MACHINE } from '../../../support/chain/machines.ts';
+import { startFakeServer } from '../../../support/http-fake.ts';
+import { refusedWith } from '../../../support/refused-with.ts';
 
 const server = await startFakeServer();
 afterAll(() => server.close());

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.js';
-import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
-import { PolicyService } from '../../../support/policy-service.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.ts';
+import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
+import { PolicyService } from '../../../support/policy-service.ts';
 
 const info: BootInfo = {
   teeVariant: 'dstack-tdx',

@@ -1,10 +1,10 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { messageChain } from '../../../../src/lib/errors/base.js';
-import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.js';
-import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.ts';
+import { messageChain } from '../../../../src/lib/errors/base.ts';
+import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.ts';
+import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.ts';
 
 const info: BootInfo = {
   teeVariant: 'dstack-tdx',

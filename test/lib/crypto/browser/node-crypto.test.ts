@@ -1,7 +1,7 @@
 import * as node from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import * as browser from '../../../../src/lib/crypto/browser/node-crypto.js';
-import { integer, sequence, tlv } from '../../../../src/lib/encoding/der-write.js';
+import * as browser from '../../../../src/lib/crypto/browser/node-crypto.ts';
+import { integer, sequence, tlv } from '../../../../src/lib/encoding/der-write.ts';
 
 // Node's own module and the one for browsers get the same keys and signatures, good and bad, and must agree on each.
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { decodeVariables, encodeVariables } from '../../../../src/lib/crypto/sealed-env/variables.js';
+import { decodeVariables, encodeVariables } from '../../../../src/lib/crypto/sealed-env/variables.ts';
 
 const variables = (length: number) => new Map(Array.from({ length }, (_, i) => [`V${i}`, '']));
 

@@ -6,8 +6,8 @@ import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { fixtureFile } from '../../agent-fixture.js';
-import { AGENT_UNITS } from './agent-units.js';
+import { fixtureFile } from '../../agent-fixture.ts';
+import { AGENT_UNITS } from './agent-units.ts';
 
 const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
 const HOST_SHARED = 'dstack/.host-shared';

@@ -1,13 +1,13 @@
 // Names with two addresses, and names whose address changes.
 import { expect } from 'vitest';
-import { Agent } from '../agent.js';
-import { askingPolicyAt, Kms } from '../kms.js';
-import { type Forwarder, Link } from '../link.js';
-import { origin } from '../origin.js';
-import { dropAttempts } from '../packet-filter.js';
-import { httpsService, policyService, policyServiceWithoutIds } from '../services.js';
-import { eventually, pause } from '../waiting.js';
-import { type Case, FAULT_SECONDS } from './case.js';
+import { Agent } from '../agent.ts';
+import { askingPolicyAt, Kms } from '../kms.ts';
+import { type Forwarder, Link } from '../link.ts';
+import { origin } from '../origin.ts';
+import { dropAttempts } from '../packet-filter.ts';
+import { httpsService, policyService, policyServiceWithoutIds } from '../services.ts';
+import { eventually, pause } from '../waiting.ts';
+import { type Case, FAULT_SECONDS } from './case.ts';
 
 /** The address that the next connection begins with. @param call makes at least one connection */
 async function inUse(both: readonly Forwarder[], call: () => Promise<string>): Promise<Forwarder> {

@@ -1,6 +1,6 @@
-import type { Fault } from '../fault.js';
-import type { Names } from '../name-servers.js';
-import type { Site } from '../site.js';
+import type { Fault } from '../fault.ts';
+import type { Names } from '../name-servers.ts';
+import type { Site } from '../site.ts';
 
 export type Case = (site: Site, names: Names) => Promise<void>;
 

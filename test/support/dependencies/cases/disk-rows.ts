@@ -1,18 +1,18 @@
 import type { ChildProcess } from 'node:child_process';
 import { copyFileSync, readdirSync, readFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import { segmentNames } from '../../../../src/kms/audit/segment-files.js';
-import { DSTACK } from '../../kms-process.js';
-import { Disk } from '../disk.js';
-import { isOutage } from '../fault.js';
-import { Kms } from '../kms.js';
-import { Link } from '../link.js';
-import { callers, origin } from '../origin.js';
-import { environment, NOWHERE } from '../service-process.js';
-import * as services from '../services.js';
-import { startVerifier } from '../verifier.js';
-import { eventually, pause } from '../waiting.js';
-import { FAULT_SECONDS, type Row } from './case.js';
+import { segmentNames } from '../../../../src/kms/audit/segment-files.ts';
+import { DSTACK } from '../../kms-process.ts';
+import { Disk } from '../disk.ts';
+import { isOutage } from '../fault.ts';
+import { Kms } from '../kms.ts';
+import { Link } from '../link.ts';
+import { callers, origin } from '../origin.ts';
+import { environment, NOWHERE } from '../service-process.ts';
+import * as services from '../services.ts';
+import { startVerifier } from '../verifier.ts';
+import { eventually, pause } from '../waiting.ts';
+import { FAULT_SECONDS, type Row } from './case.ts';
 
 /** They write the audit log, and do all other work on files that is not synchronous. */
 const LIBUV_THREADS = 4;

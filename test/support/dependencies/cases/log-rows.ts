@@ -1,11 +1,11 @@
 import { renameSync } from 'node:fs';
 import { expect } from 'vitest';
-import { Disk } from '../disk.js';
-import { isOutage } from '../fault.js';
-import { Kms } from '../kms.js';
-import { LogReader } from '../log-reader.js';
-import { eventually } from '../waiting.js';
-import { FAULT_SECONDS, type Row } from './case.js';
+import { Disk } from '../disk.ts';
+import { isOutage } from '../fault.ts';
+import { Kms } from '../kms.ts';
+import { LogReader } from '../log-reader.ts';
+import { eventually } from '../waiting.ts';
+import { FAULT_SECONDS, type Row } from './case.ts';
 
 /** Asserts that the log comes to have such a line for each key. */
 async function showsEveryKey(kms: Kms, message: string): Promise<void> {

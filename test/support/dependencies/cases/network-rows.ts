@@ -1,13 +1,13 @@
 import { expect } from 'vitest';
-import { Agent } from '../agent.js';
-import { chainBehindNames } from '../chain.js';
-import { isOutage } from '../fault.js';
-import { askingPolicyAt, Kms } from '../kms.js';
-import { Link } from '../link.js';
-import { callers, origin } from '../origin.js';
-import * as services from '../services.js';
-import { eventually } from '../waiting.js';
-import { FAULT_SECONDS, type Row } from './case.js';
+import { Agent } from '../agent.ts';
+import { chainBehindNames } from '../chain.ts';
+import { isOutage } from '../fault.ts';
+import { askingPolicyAt, Kms } from '../kms.ts';
+import { Link } from '../link.ts';
+import { callers, origin } from '../origin.ts';
+import * as services from '../services.ts';
+import { eventually } from '../waiting.ts';
+import { FAULT_SECONDS, type Row } from './case.ts';
 
 const nameServers: Row = async (site, names, fault) => {
   const policy = await Link.start(site, names, 'policy.test', await services.policyServiceWithoutIds(site));

@@ -2,9 +2,9 @@
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import type { Operator } from '../operator.js';
-import { KEY, type Workloads } from '../workloads.js';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.ts';
+import type { Operator } from '../operator.ts';
+import { KEY, type Workloads } from '../workloads.ts';
 
 /** A fleet of the replicas a and b with the application web, and the people who govern its policy. */
 export interface World {

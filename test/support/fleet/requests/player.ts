@@ -1,11 +1,11 @@
 // Plays the sequence of a seed: requests, killed commands and cancelled changes, with one rotation and one leak.
 import { expect } from 'vitest';
-import { versionName } from '../../../../src/cli/fleet/apps/version-name.js';
-import { readApps, readManifestOf } from '../../../../src/cli/fleet/folder/apps.js';
-import { readChanges } from '../../../../src/cli/fleet/folder/changes.js';
-import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import { drawFrom } from '../draws.js';
-import { Model, type World } from './model.js';
+import { versionName } from '../../../../src/cli/fleet/apps/version-name.ts';
+import { readApps, readManifestOf } from '../../../../src/cli/fleet/folder/apps.ts';
+import { readChanges } from '../../../../src/cli/fleet/folder/changes.ts';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.ts';
+import { drawFrom } from '../draws.ts';
+import { Model, type World } from './model.ts';
 
 const STEPS = 8;
 

@@ -1,7 +1,7 @@
 // Draws the sequence of a seed. It depends on no other seed, so a long run can be split and resumed.
-import { drawFrom } from '../draws.js';
-import type { Sequence } from './stage.js';
-import type { Step } from './steps.js';
+import { drawFrom } from '../draws.ts';
+import type { Sequence } from './stage.ts';
+import type { Step } from './steps.ts';
 
 export const [MINUTE, DAY] = [60, 86_400];
 

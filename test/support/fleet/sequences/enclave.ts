@@ -1,20 +1,20 @@
 // A Nitro Enclave that keeps running. Its evidence names no root, and its key derives from the root that it pins.
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { STRICT_POLICY } from '../../../../src/attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../../../../src/attestation/evidence/attestation-verifier.js';
-import { attestedCsr } from '../../../../src/client/kms-cert-signer.js';
-import { createKmsClient, type KmsClientOptions } from '../../../../src/client/kms-client.js';
-import { randomP256Key } from '../../../../src/lib/crypto/p256.js';
-import { certificateReportData } from '../../../../src/lib/crypto/report-data.js';
-import { sha256 } from '../../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { KmsClientError } from '../../../../src/lib/errors/kms-client-error.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.js';
-import { developmentRoots } from '../../../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../../../src/simulator/tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx/tdx-pki.js';
-import type { Site } from './site.js';
+import { STRICT_POLICY } from '../../../../src/attestation/appraisal/policy.ts';
+import { createAttestationVerifier } from '../../../../src/attestation/evidence/attestation-verifier.ts';
+import { attestedCsr } from '../../../../src/client/kms-cert-signer.ts';
+import { createKmsClient, type KmsClientOptions } from '../../../../src/client/kms-client.ts';
+import { randomP256Key } from '../../../../src/lib/crypto/p256.ts';
+import { certificateReportData } from '../../../../src/lib/crypto/report-data.ts';
+import { sha256 } from '../../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { KmsClientError } from '../../../../src/lib/errors/kms-client-error.ts';
+import { createDevelopmentNitro, developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.ts';
+import { developmentRoots } from '../../../../src/simulator/roots.ts';
+import { createDevelopmentCollateral } from '../../../../src/simulator/tdx/tdx-collateral.ts';
+import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx/tdx-pki.ts';
+import type { Site } from './site.ts';
 
 export const ENCLAVE = 'd4'.repeat(20);
 

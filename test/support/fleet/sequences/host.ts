@@ -5,18 +5,18 @@ import { cpSync, createWriteStream, existsSync, mkdirSync, readFileSync, rmSync,
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse, stringify } from 'smol-toml';
-import { listens } from '../../../../src/cli/dev/responses.js';
-import { type Settings, simulatedIn, storedIn } from '../../../../src/cli/shared/fleet-file/machine-settings.js';
-import { composeInside } from '../../../../src/cli/shared/compose/docker-compose.js';
-import { firstAppId } from '../../../../src/cli/shared/project/project.js';
-import { tableOf } from '../../../../src/cli/shared/compose/tree.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../../../src/lib/config/development-root-files.js';
-import { mergeDocuments } from '../../../../src/lib/config/merge.js';
-import { sha256 } from '../../../../src/lib/crypto/sha256.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { TlsClient } from '../../tls-client.js';
-import { LOOPBACK, type Network } from './network.js';
-import { startKms } from './process.js';
+import { listens } from '../../../../src/cli/dev/responses.ts';
+import { type Settings, simulatedIn, storedIn } from '../../../../src/cli/shared/fleet-file/machine-settings.ts';
+import { composeInside } from '../../../../src/cli/shared/compose/docker-compose.ts';
+import { firstAppId } from '../../../../src/cli/shared/project/project.ts';
+import { tableOf } from '../../../../src/cli/shared/compose/tree.ts';
+import { DEVELOPMENT_ROOT_FILES } from '../../../../src/lib/config/development-root-files.ts';
+import { mergeDocuments } from '../../../../src/lib/config/merge.ts';
+import { sha256 } from '../../../../src/lib/crypto/sha256.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { TlsClient } from '../../tls-client.ts';
+import { LOOPBACK, type Network } from './network.ts';
+import { startKms } from './process.ts';
 
 export interface Machine {
   readonly name: string;

@@ -1,7 +1,7 @@
 // Every address in fleet.toml is a TCP forwarder, so that it can lead to another machine.
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
-import { sparePort } from '../../../../src/cli/dev/free-port.js';
+import { sparePort } from '../../../../src/cli/dev/free-port.ts';
 
 export type Side = 'url' | 'admin';
 export const SIDES: readonly Side[] = ['url', 'admin'];

@@ -2,12 +2,12 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { startPolicyService } from '../../../../src/policy-service/policy-service.js';
-import { attestedPair, machineOf } from '../../../../src/cli/dev/clients.js';
-import { type ClientIdentity, TlsClient } from '../../tls-client.js';
-import type { Enclave } from './enclave.js';
-import { LOOPBACK } from './network.js';
-import type { Site } from './site.js';
+import { startPolicyService } from '../../../../src/policy-service/policy-service.ts';
+import { attestedPair, machineOf } from '../../../../src/cli/dev/clients.ts';
+import { type ClientIdentity, TlsClient } from '../../tls-client.ts';
+import type { Enclave } from './enclave.ts';
+import { LOOPBACK } from './network.ts';
+import type { Site } from './site.ts';
 
 /** This application always sends the pin of the current root. */
 export const PINNED = 'a1'.repeat(20);

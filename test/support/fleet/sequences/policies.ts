@@ -3,13 +3,13 @@ import { X509Certificate } from 'node:crypto';
 import { closeSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { PostgresServer } from '../../../../bench/postgres-server.js';
-import { type PolicyService, startPolicyService } from '../../../../src/policy-service/policy-service.js';
-import { isJsonObject } from '../../../../src/lib/encoding/json-fields.js';
-import { certificatePem } from '../../../../src/lib/x509/pem.js';
-import { certificate, testKey } from '../../mini-ca.js';
-import { LOOPBACK } from './network.js';
-import type { Kind } from './site.js';
+import type { PostgresServer } from '../../../../bench/postgres-server.ts';
+import { type PolicyService, startPolicyService } from '../../../../src/policy-service/policy-service.ts';
+import { isJsonObject } from '../../../../src/lib/encoding/json-fields.ts';
+import { certificatePem } from '../../../../src/lib/x509/pem.ts';
+import { certificate, testKey } from '../../mini-ca.ts';
+import { LOOPBACK } from './network.ts';
+import type { Kind } from './site.ts';
 
 /**
  * `policy` in fleet.toml names the served file, names a copy of it, or is absent. Those files have no revisions.

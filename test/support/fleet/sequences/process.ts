@@ -2,7 +2,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
-import { DSTACK } from '../../bin/command.js';
+import { DSTACK } from '../../bin/command.ts';
 
 /** Standard input closes however the test ends, so no process outlives it. */
 const END_WITH_TEST = "process.stdin.on('end', () => process.kill(process.pid, 'SIGKILL')).resume().unref();";

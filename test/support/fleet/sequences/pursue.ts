@@ -1,8 +1,8 @@
 // An operator who wants one command to succeed, and does nothing but what its findings say.
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Oracle } from './oracle.js';
-import { type Errand, type Finding, REMEDIES } from './remedies.js';
-import type { Site } from './site.js';
+import type { Oracle } from './oracle.ts';
+import { type Errand, type Finding, REMEDIES } from './remedies.ts';
+import type { Site } from './site.ts';
 
 export interface World {
   readonly site: Site;

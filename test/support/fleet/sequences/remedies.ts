@@ -1,11 +1,11 @@
 // Carries out the remedies that name no command. None of them looks at the text of a finding.
 import { readFileSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { aggregatedMeasurement } from '../../../../src/attestation/wire/aggregated-measurement.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { SIDES } from './network.js';
-import { HAND_MADE, readPolicy, writePolicy } from './policies.js';
-import type { Site } from './site.js';
+import { aggregatedMeasurement } from '../../../../src/attestation/wire/aggregated-measurement.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { SIDES } from './network.ts';
+import { HAND_MADE, readPolicy, writePolicy } from './policies.ts';
+import type { Site } from './site.ts';
 
 export interface Finding {
   readonly code: string;

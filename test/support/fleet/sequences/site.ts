@@ -1,15 +1,15 @@
 // One fleet with all around it: the workstation's folder, the machines, the network and the policy service.
 import { cpSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { PostgresServer } from '../../../../bench/postgres-server.js';
-import { practiceFile, replicaTable } from '../../../../src/cli/dev/practice-file.js';
-import { createWorkspace, type Workspace } from '../../../../src/cli/dev/workspace.js';
-import { Host } from './host.js';
-import { Network } from './network.js';
-import { HAND_MADE, Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
-import { type Ended, runCommand } from './process.js';
-import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import { recordsOf } from '../../../../src/cli/shared/fleet-folder/records.js';
+import { PostgresServer } from '../../../../bench/postgres-server.ts';
+import { practiceFile, replicaTable } from '../../../../src/cli/dev/practice-file.ts';
+import { createWorkspace, type Workspace } from '../../../../src/cli/dev/workspace.ts';
+import { Host } from './host.ts';
+import { Network } from './network.ts';
+import { HAND_MADE, Policies, type Policy, type PolicyKind, writePolicy } from './policies.ts';
+import { type Ended, runCommand } from './process.ts';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.ts';
+import { recordsOf } from '../../../../src/cli/shared/fleet-folder/records.ts';
 
 export interface Kind {
   readonly origin: 'described' | 'adopted';

@@ -2,12 +2,12 @@
 import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import type { Machine } from './host.js';
-import { Oracle, PINNED, type Truth, UNPINNED } from './oracle.js';
-import { pursue, type World } from './pursue.js';
-import { type Kind, Site } from './site.js';
-import { type Step, take } from './steps.js';
-import { allowVersion } from './team.js';
+import type { Machine } from './host.ts';
+import { Oracle, PINNED, type Truth, UNPINNED } from './oracle.ts';
+import { pursue, type World } from './pursue.ts';
+import { type Kind, Site } from './site.ts';
+import { type Step, take } from './steps.ts';
+import { allowVersion } from './team.ts';
 
 const KEPT = process.env['FLEET_KEEP'];
 

@@ -3,14 +3,14 @@ import { renameSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { PAGE_BYTES } from '../../../../src/kms/audit/log-pages.js';
-import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self/self-authorization.js';
-import { ENCLAVE, Enclave } from './enclave.js';
-import { type Side, SIDES } from './network.js';
-import { PINNED, UNPINNED } from './oracle.js';
-import { HAND_MADE, readPolicy, writePolicy } from './policies.js';
-import { pursue, type World } from './pursue.js';
-import { allowVersion, TEAM } from './team.js';
+import { PAGE_BYTES } from '../../../../src/kms/audit/log-pages.ts';
+import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self/self-authorization.ts';
+import { ENCLAVE, Enclave } from './enclave.ts';
+import { type Side, SIDES } from './network.ts';
+import { PINNED, UNPINNED } from './oracle.ts';
+import { HAND_MADE, readPolicy, writePolicy } from './policies.ts';
+import { pursue, type World } from './pursue.ts';
+import { allowVersion, TEAM } from './team.ts';
 
 /** A position among the listed machines, which wraps around. */
 type Which = number | 'all';

@@ -3,11 +3,11 @@ import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, vi } from 'vitest';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { PINNED } from './oracle.js';
-import { pursue, type World } from './pursue.js';
-import type { Finding } from './remedies.js';
-import type { Site } from './site.js';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { PINNED } from './oracle.ts';
+import { pursue, type World } from './pursue.ts';
+import type { Finding } from './remedies.ts';
+import type { Site } from './site.ts';
 
 /** @returns the words of that `dstack policy` command */
 export async function allowVersion({ site, oracle: { truth } }: World, appId: string, files?: readonly string[]) {

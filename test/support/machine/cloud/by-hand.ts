@@ -1,5 +1,5 @@
 // The process of `npm run cloud` inside the site. Its argument is the user's home.
-import { Cloud } from './cloud.js';
+import { Cloud } from './cloud.ts';
 
 const [home] = process.argv.slice(2);
 const cloud = await Cloud.start({ home, delaySeconds: 0 });

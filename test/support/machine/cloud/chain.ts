@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Anvil, startAnvil } from '../../../../src/cli/dev/chain/anvil.js';
-import { type ContractGeneration, DevelopmentChain, OWNER } from '../../../../src/cli/dev/chain/development-chain.js';
-import { type AbiValue, contractFunction, type Hex } from '../../../../src/kms/policy/chain/abi.js';
-import { Governance } from '../../chain/governance.js';
-import { type ProviderName, LOG_RANGE, Providers } from './providers.js';
-import type { CaName, PublicCas } from './public-cas.js';
+import { type Anvil, startAnvil } from '../../../../src/cli/dev/chain/anvil.ts';
+import { type ContractGeneration, DevelopmentChain, OWNER } from '../../../../src/cli/dev/chain/development-chain.ts';
+import { type AbiValue, contractFunction, type Hex } from '../../../../src/kms/policy/chain/abi.ts';
+import { Governance } from '../../chain/governance.ts';
+import { type ProviderName, LOG_RANGE, Providers } from './providers.ts';
+import type { CaName, PublicCas } from './public-cas.ts';
 
 /** The reader's funded account: the first of every anvil, whose key is public. */
 export const WALLET = {

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
-import { SITE_ADDRESS } from '../machine.js';
-import { CONTROL_PORT } from './laptop/control.js';
+import { SITE_ADDRESS } from '../machine.ts';
+import { CONTROL_PORT } from './laptop/control.ts';
 
 export type Actions = Readonly<Record<string, (...args: never[]) => unknown>>;
 

@@ -1,11 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { CHECKOUT } from '../laptop.js';
-import type { Machine } from '../machine.js';
-import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../vendors.js';
-import { type EnclaveImage, extended, measurementsOf } from './laptop/eif.js';
-import { acceptingSimulation } from './trust.js';
+import { CHECKOUT } from '../laptop.ts';
+import type { Machine } from '../machine.ts';
+import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../vendors.ts';
+import { type EnclaveImage, extended, measurementsOf } from './laptop/eif.ts';
+import { acceptingSimulation } from './trust.ts';
 
 export interface NewEnclave {
   readonly name: string;

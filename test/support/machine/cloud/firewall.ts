@@ -1,5 +1,5 @@
 import { isIPv4 } from 'node:net';
-import { SITE_ADDRESS } from '../machine.js';
+import { SITE_ADDRESS } from '../machine.ts';
 
 /** A rule for incoming connections. */
 export interface Rule {

@@ -1,11 +1,11 @@
-import { newHost } from '../host.js';
-import { OS_IMAGES, type OsImageName } from '../os-images.js';
-import { gcpPcr0 } from '../vendors.js';
-import { actsOn, checkRule, DEFAULT_NETWORK, PRESET_RULES, type Rule } from './firewall.js';
-import { Instance, type Placement } from './instance.js';
-import { Names, TAKEN } from './names.js';
-import { checkName, Resources } from './resources.js';
-import { Storage } from './storage.js';
+import { newHost } from '../host.ts';
+import { OS_IMAGES, type OsImageName } from '../os-images.ts';
+import { gcpPcr0 } from '../vendors.ts';
+import { actsOn, checkRule, DEFAULT_NETWORK, PRESET_RULES, type Rule } from './firewall.ts';
+import { Instance, type Placement } from './instance.ts';
+import { Names, TAKEN } from './names.ts';
+import { checkName, Resources } from './resources.ts';
+import { Storage } from './storage.ts';
 
 export interface NewInstance extends Placement {
   readonly name: string;

@@ -4,12 +4,12 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { callAgent, IMAGE_SOCKET } from '../agent-service.js';
-import { Guest } from '../guest.js';
-import type { Host } from '../host.js';
-import type { OsImageName } from '../os-images.js';
-import { type Attachment, firewallTable, type Rule } from './firewall.js';
-import { kmsIn, kmsTrustFiles, settingOf } from './trust.js';
+import { callAgent, IMAGE_SOCKET } from '../agent-service.ts';
+import { Guest } from '../guest.ts';
+import type { Host } from '../host.ts';
+import type { OsImageName } from '../os-images.ts';
+import { type Attachment, firewallTable, type Rule } from './firewall.ts';
+import { kmsIn, kmsTrustFiles, settingOf } from './trust.ts';
 
 const LOAD_FIREWALL = 'iptables-restore /opt/test/firewall/table';
 const LISTEN_MS = 90_000;

@@ -1,14 +1,14 @@
 // What the laptop of the simulated cloud has beside that of other tests.
 import { realpathSync } from 'node:fs';
-import { foundryProgram } from '../../../../src/cli/dev/chain/anvil.js';
-import { CHECKOUT } from '../laptop.js';
-import type { Additions } from '../machine.js';
-import { VENDOR_OPTIONS } from '../vendors.js';
-import { WALLET } from './chain.js';
-import { VSOCK } from './enclaves.js';
-import { CA_NAMES, type CaName, type PublicCas } from './public-cas.js';
-import { TRUSTED_CAS } from './trust.js';
-import { upstreamScript } from './upstream-script.js';
+import { foundryProgram } from '../../../../src/cli/dev/chain/anvil.ts';
+import { CHECKOUT } from '../laptop.ts';
+import type { Additions } from '../machine.ts';
+import { VENDOR_OPTIONS } from '../vendors.ts';
+import { WALLET } from './chain.ts';
+import { VSOCK } from './enclaves.ts';
+import { CA_NAMES, type CaName, type PublicCas } from './public-cas.ts';
+import { TRUSTED_CAS } from './trust.ts';
+import { upstreamScript } from './upstream-script.ts';
 
 /** Whose `dstack-cloud` the laptop has. */
 export type Tool = 'phala' | 'upstream';

@@ -2,7 +2,7 @@
 import { Resolver } from 'node:dns/promises';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { SITE_ADDRESS } from '../machine.js';
+import { SITE_ADDRESS } from '../machine.ts';
 
 const RECORDS = '/run/site/names';
 const SERVER_ROOT = '/run/site/services/root';

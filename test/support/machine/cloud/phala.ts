@@ -1,8 +1,8 @@
 // What Phala's `dstack-cloud` does in the project. Its stand-in asks for these steps whole, and runs no `gcloud`.
-import type { Actions } from './control.js';
-import { DEFAULT_NETWORK, type Rule } from './firewall.js';
-import type { Google, NewInstance } from './google.js';
-import { PROJECT_ID } from './resources.js';
+import type { Actions } from './control.ts';
+import { DEFAULT_NETWORK, type Rule } from './firewall.ts';
+import type { Google, NewInstance } from './google.ts';
+import { PROJECT_ID } from './resources.ts';
 
 /** `port` is as in `8090/tcp`. */
 type PortRule = Pick<Rule, 'action' | 'sources'> & { readonly port: string };

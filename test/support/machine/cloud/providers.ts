@@ -6,8 +6,8 @@ import { createServer as createHttpsServer, type Server } from 'node:https';
 import { createServer, type Socket } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
-import { forwardTo, type RpcRequest, type RpcResponse } from '../../chain/rpc-proxy.js';
-import type { CaName, PublicCas } from './public-cas.js';
+import { forwardTo, type RpcRequest, type RpcResponse } from '../../chain/rpc-proxy.ts';
+import type { CaName, PublicCas } from './public-cas.ts';
 
 export const PROVIDER_NAMES = ['a', 'b', 'c'] as const;
 export type ProviderName = (typeof PROVIDER_NAMES)[number];

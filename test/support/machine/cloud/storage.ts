@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Machine } from '../machine.js';
-import { notFound, Resources } from './resources.js';
+import type { Machine } from '../machine.ts';
+import { notFound, Resources } from './resources.ts';
 
 export interface Bucket {
   readonly name: string;

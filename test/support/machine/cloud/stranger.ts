@@ -1,9 +1,9 @@
-import { callAgent, IMAGE_SOCKET } from '../agent-service.js';
-import { Guest } from '../guest.js';
-import { newHost } from '../host.js';
-import { OS_IMAGES } from '../os-images.js';
-import type { KeyResult } from './enclaves.js';
-import type { Instance } from './instance.js';
+import { callAgent, IMAGE_SOCKET } from '../agent-service.ts';
+import { Guest } from '../guest.ts';
+import { newHost } from '../host.ts';
+import { OS_IMAGES } from '../os-images.ts';
+import type { KeyResult } from './enclaves.ts';
+import type { Instance } from './instance.ts';
 
 /**
  * Boots the application of an instance once on a TDX host outside the project. The host takes the files of the shared

@@ -1,8 +1,8 @@
 // All that a KMS or an enclave of the simulated cloud gets beside its measured files.
 import { parse as parseToml } from 'smol-toml';
 import { parse as parseYaml } from 'yaml';
-import { valueAt } from '../../../../src/lib/config/merge.js';
-import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../vendors.js';
+import { valueAt } from '../../../../src/lib/config/merge.ts';
+import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../vendors.ts';
 
 /** The site's CA and the public ones. */
 export const TRUSTED_CAS = `${VENDOR_FOLDER}/trusted-cas.pem`;

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { globSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Additions } from '../machine.js';
+import type { Additions } from '../machine.ts';
 
 /** Of dstack/scripts/bin/dstack-cloud in Dstack-TEE/dstack at baea8aeb9367d604dde7440e44cccd11eecd09ee. */
 const SHA256 = '0ae24341d6caddd1a6e2a7d88ede3c22da5013669b0513d69275c0808560c9ac';

@@ -1,13 +1,13 @@
 // Serves the guest's simulated devices on the FUSE descriptor 3.
-import { directory } from '../../native/fuse/nodes.js';
-import { serve } from '../../native/fuse/session.js';
-import { Swtpm } from '../../native/fuse/swtpm.js';
-import { TdxGuest } from '../../native/fuse/tdx-guest.js';
-import { TpmDevice } from '../../native/fuse/tpm-device.js';
-import { TrustDomain } from '../../native/fuse/trust-domain.js';
-import { Tsm } from '../../native/fuse/tsm.js';
-import { ppidOf } from '../host.js';
-import { readLaunch } from './launch.js';
+import { directory } from '../../native/fuse/nodes.ts';
+import { serve } from '../../native/fuse/session.ts';
+import { Swtpm } from '../../native/fuse/swtpm.ts';
+import { TdxGuest } from '../../native/fuse/tdx-guest.ts';
+import { TpmDevice } from '../../native/fuse/tpm-device.ts';
+import { TrustDomain } from '../../native/fuse/trust-domain.ts';
+import { Tsm } from '../../native/fuse/tsm.ts';
+import { ppidOf } from '../host.ts';
+import { readLaunch } from './launch.ts';
 
 const { platform, imageHash, measured, mrConfigId, host } = readLaunch();
 const domain = new TrustDomain(Buffer.from(imageHash, 'hex'), measured, Buffer.from(mrConfigId, 'hex'), ppidOf(host));

@@ -1,10 +1,10 @@
 // Leaves what the firmware of a guest leaves: its event logs, the machine's name and, on GCP, a vTPM with Google's keys.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.js';
-import { ccel, gcpBoot } from '../../native/fuse/firmware-log.js';
-import { bootFirmware, provisionGcp } from '../../native/fuse/gcp-tpm.js';
-import { readLaunch } from './launch.js';
+import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.ts';
+import { ccel, gcpBoot } from '../../native/fuse/firmware-log.ts';
+import { bootFirmware, provisionGcp } from '../../native/fuse/gcp-tpm.ts';
+import { readLaunch } from './launch.ts';
 
 function write(path: string, content: string | Uint8Array): void {
   mkdirSync(dirname(path), { recursive: true });

@@ -1,6 +1,6 @@
 // What the stand-ins measure, send and write. test/upstream/stand-ins.test.ts compares it with what the real programs did.
 import { createHash } from 'node:crypto';
-import type { Launch } from './launch.js';
+import type { Launch } from './launch.ts';
 
 export type BootEvent = readonly [name: string, payload?: Uint8Array | string];
 

@@ -1,6 +1,6 @@
 // Stands in for `dstack-util gateway-refresh`.
-import { deviceEvidence } from '../../../../src/attester/device-evidence.js';
-import { register } from './registration.js';
-import { sysConfig } from './shared-files.js';
+import { deviceEvidence } from '../../../../src/attester/device-evidence.ts';
+import { register } from './registration.ts';
+import { sysConfig } from './shared-files.ts';
 
 await register(await deviceEvidence({ vmConfig: sysConfig().vm_config, mrConfig: '', appId: null, environment: {} }));

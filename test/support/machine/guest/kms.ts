@@ -1,14 +1,14 @@
 // What the boot flow asks of the KMS (notes/guest-agent.md section 13.1, notes/epochs.md sections 6.2 and 14). It never
 // tells the KMS which root the application pins.
 import { randomBytes, X509Certificate } from 'node:crypto';
-import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.js';
-import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.js';
-import { decodeSentEvidence, evidenceInCertificate } from '../../../../src/attestation/ra-tls/sent-evidence.js';
-import { makeClientCertificate } from '../../../../src/client/temp-ca-certificate.js';
-import { keyRequestFields } from './formats.js';
-import { atFirstOf, call, type Tls } from './prpc.js';
-import { sharedJson, sysConfig } from './shared-files.js';
-import { extensionOf } from './webpki.js';
+import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.ts';
+import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.ts';
+import { decodeSentEvidence, evidenceInCertificate } from '../../../../src/attestation/ra-tls/sent-evidence.ts';
+import { makeClientCertificate } from '../../../../src/client/temp-ca-certificate.ts';
+import { keyRequestFields } from './formats.ts';
+import { atFirstOf, call, type Tls } from './prpc.ts';
+import { sharedJson, sysConfig } from './shared-files.ts';
+import { extensionOf } from './webpki.ts';
 
 export interface Epochs {
   readonly root_epoch: number;

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import type { Host } from '../host.js';
+import type { Host } from '../host.ts';
 
 export const LAUNCH_FILE = '/opt/test/launch/launch.json';
 /** Stands in for the host's API: the boot flow leaves `boot.error` and a newer `.sealed-env` here. */

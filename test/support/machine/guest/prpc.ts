@@ -2,8 +2,8 @@
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:tls';
-import { requestOver } from '../../../../src/http/client/unpooled.js';
-import { peerChain, verifyChain } from './webpki.js';
+import { requestOver } from '../../../../src/http/client/unpooled.ts';
+import { peerChain, verifyChain } from './webpki.ts';
 
 export interface Tls {
   readonly key?: string;

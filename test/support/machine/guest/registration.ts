@@ -1,18 +1,18 @@
 // How a guest registers with its gateway, at the boot and every few minutes after it.
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.js';
-import { encodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { randomP256Key } from '../../../../src/lib/crypto/p256.js';
-import { p256KeyToPem } from '../../../../src/lib/crypto/p256-pem.js';
-import { certificateReportData } from '../../../../src/lib/crypto/report-data.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
-import { signCsr } from '../../../../src/lib/x509/csr.js';
-import { type KeysFile, kmsOfBoot } from './kms.js';
-import { GATEWAY_CERTIFICATE, TUNNEL_KEY } from './launch.js';
-import { atFirstOf, call, type Tls } from './prpc.js';
-import { sharedJson, sysConfig } from './shared-files.js';
-import { extensionOf } from './webpki.js';
+import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.ts';
+import { encodeAttestation } from '../../../../src/attestation/wire/decode.ts';
+import { randomP256Key } from '../../../../src/lib/crypto/p256.ts';
+import { p256KeyToPem } from '../../../../src/lib/crypto/p256-pem.ts';
+import { certificateReportData } from '../../../../src/lib/crypto/report-data.ts';
+import { hex } from '../../../../src/lib/encoding/hex.ts';
+import { signCsr } from '../../../../src/lib/x509/csr.ts';
+import { type KeysFile, kmsOfBoot } from './kms.ts';
+import { GATEWAY_CERTIFICATE, TUNNEL_KEY } from './launch.ts';
+import { atFirstOf, call, type Tls } from './prpc.ts';
+import { sharedJson, sysConfig } from './shared-files.ts';
+import { extensionOf } from './webpki.ts';
 
 const TEN_DAYS = 10 * 86_400;
 

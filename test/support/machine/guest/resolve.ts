@@ -1,5 +1,4 @@
-// Lets Node run the programs of this folder as they are: the product comes from its build, test code from its source.
-import { existsSync } from 'node:fs';
+// The programs of this directory take the product from its build, which a machine without a compile cache loads faster.
 import { registerHooks } from 'node:module';
 
 const root = new URL('../../../../', import.meta.url).href;
@@ -9,8 +8,7 @@ registerHooks({
     if (!specifier.startsWith('.') || context.parentURL?.startsWith(`${root}test/`) !== true)
       return next(specifier, context);
     const { href } = new URL(specifier, context.parentURL);
-    const source = href.replace(/\.js$/, '.ts');
-    const isTestCode = href.startsWith(`${root}test/`) && existsSync(new URL(source));
-    return next(isTestCode ? source : href.replace(root, `${root}dist/`), context);
+    const compiled = href.replace(root, `${root}dist/`).replace(/\.ts$/, '.js');
+    return next(href.startsWith(`${root}test/`) ? href : compiled, context);
   },
 });

@@ -9,7 +9,7 @@ import {
   diffieHellman,
   generateKeyPairSync,
 } from 'node:crypto';
-import type { Epochs } from './kms.js';
+import type { Epochs } from './kms.ts';
 
 const PKCS8_X25519 = Buffer.from('302e020100300506032b656e04220420', 'hex');
 const SPKI_X25519 = Buffer.from('302a300506032b656e032100', 'hex');

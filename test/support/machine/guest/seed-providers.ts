@@ -3,10 +3,10 @@
 import { execFileSync } from 'node:child_process';
 import { createECDH, createHash, createPrivateKey, createPublicKey } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
-import type { PlatformEvidence } from '../../../../src/attestation/evidence/attestation.js';
-import { tdReportOf } from '../../../../src/attestation/tdx/quote.js';
-import type { ProvidedKeys } from './kms.js';
-import { readLaunch } from './launch.js';
+import type { PlatformEvidence } from '../../../../src/attestation/evidence/attestation.ts';
+import { tdReportOf } from '../../../../src/attestation/tdx/quote.ts';
+import type { ProvidedKeys } from './kms.ts';
+import { readLaunch } from './launch.ts';
 
 /** Gramine's sealing key is that of one processor, its present security version and the provider's own enclave. */
 export function fromLocalProvider(platform: PlatformEvidence): ProvidedKeys {

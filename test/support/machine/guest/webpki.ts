@@ -2,10 +2,10 @@
 // OpenSSL tries one path only, heeds the anchor's path length, and does not count self-issued certificates.
 import { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import { readDer } from '../../../../src/lib/encoding/der.js';
-import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
-import { DSTACK_OID } from '../../../../src/lib/x509/oids.js';
-import { pathConstraintsOf } from '../../../../src/lib/x509/path-constraints.js';
+import { readDer } from '../../../../src/lib/encoding/der.ts';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.ts';
+import { DSTACK_OID } from '../../../../src/lib/x509/oids.ts';
+import { pathConstraintsOf } from '../../../../src/lib/x509/path-constraints.ts';
 
 const PURPOSES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const;
 const MAX_INTERMEDIATES = 6;

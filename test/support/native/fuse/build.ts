@@ -4,7 +4,7 @@ import { mkdir, rm, utimes } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { loadNative } from '../../../../src/native/loader.js';
+import { loadNative } from '../../../../src/native/loader.ts';
 
 const run = promisify(execFile);
 

@@ -1,5 +1,5 @@
 import { closeSync, openSync, readSync, writeSync } from 'node:fs';
-import { ERRNO, refuse } from './nodes.js';
+import { ERRNO, refuse } from './nodes.ts';
 
 // Does the work of copy_from_user and copy_to_user in a driver. /proc/<pid>/mem needs the same permission as
 // process_vm_readv(2): that of a debugger, which a user has for its own processes unless Yama

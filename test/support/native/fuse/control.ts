@@ -1,4 +1,4 @@
-import type { NsmFaults, RtmrFaults, SnpFaults, TpmFaults, TsmFaults } from './faults.js';
+import type { NsmFaults, RtmrFaults, SnpFaults, TpmFaults, TsmFaults } from './faults.ts';
 
 /** A test's message to the devices; omitted settings stay unchanged. */
 export interface Order {

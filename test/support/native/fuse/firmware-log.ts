@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { TdxEvent } from '../../../../src/attestation/evidence/attestation.js';
+import type { TdxEvent } from '../../../../src/attestation/evidence/attestation.ts';
 
 /** An event measured by the firmware. */
 export interface FirmwareEvent {

@@ -1,11 +1,11 @@
 import { createPublicKey } from 'node:crypto';
-import { seededKey, type SeededKey } from '../../../../src/simulator/seeded-keys.js';
-import { developmentCertificate } from '../../../../src/simulator/development-certificate.js';
-import { caIssuers, crlDistributionPoint } from '../../../../src/lib/x509/standard-extensions.js';
-import { DEVELOPMENT_GCP_PROJECT, instanceInfo } from '../../../../src/simulator/tpm/tpm-pki.js';
-import { seed } from './machine.js';
-import { firmwareLog, GCP_BOOT, measured } from './firmware-log.js';
-import { NV, sized, u16, u32, withTpm } from './tpm-client.js';
+import { seededKey, type SeededKey } from '../../../../src/simulator/seeded-keys.ts';
+import { developmentCertificate } from '../../../../src/simulator/development-certificate.ts';
+import { caIssuers, crlDistributionPoint } from '../../../../src/lib/x509/standard-extensions.ts';
+import { DEVELOPMENT_GCP_PROJECT, instanceInfo } from '../../../../src/simulator/tpm/tpm-pki.ts';
+import { seed } from './machine.ts';
+import { firmwareLog, GCP_BOOT, measured } from './firmware-log.ts';
+import { NV, sized, u16, u32, withTpm } from './tpm-client.ts';
 
 /** NV indices of Google's attestation keys (notes/attestation.md section 1.7). */
 export const GCP_NV = {

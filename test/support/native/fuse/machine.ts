@@ -1,4 +1,4 @@
-import type { DevelopmentApp } from '../../../../src/simulator/boot-events.js';
+import type { DevelopmentApp } from '../../../../src/simulator/boot-events.ts';
 
 // The machine of the mounted devices, shared by the process that serves them and the tests.
 

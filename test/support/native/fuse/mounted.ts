@@ -5,8 +5,8 @@ import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach } from 'vitest';
-import { buildPrograms } from './build.js';
-import type { Order, Seen } from './control.js';
+import { buildPrograms } from './build.ts';
+import type { Order, Seen } from './control.ts';
 import {
   NO_NSM_FAULTS,
   NO_RTMR_FAULTS,
@@ -18,7 +18,7 @@ import {
   type SnpFaults,
   type TpmFaults,
   type TsmFaults,
-} from './faults.js';
+} from './faults.ts';
 
 declare module 'vitest' {
   interface TaskMeta {

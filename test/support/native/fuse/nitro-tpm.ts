@@ -9,11 +9,11 @@ import {
 } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { decode, encode } from 'cborg';
-import { createDevelopmentNsm } from '../../../../src/simulator/nitro/development-nsm.js';
-import { bootedNitroTpmPcrs } from '../../../../src/simulator/nitro/nitro-tpm-image.js';
-import { NO_TPM_FAULTS, type TpmFaults } from './faults.js';
-import { seed } from './machine.js';
-import type { Swtpm } from './swtpm.js';
+import { createDevelopmentNsm } from '../../../../src/simulator/nitro/development-nsm.ts';
+import { bootedNitroTpmPcrs } from '../../../../src/simulator/nitro/nitro-tpm-image.ts';
+import { NO_TPM_FAULTS, type TpmFaults } from './faults.ts';
+import { seed } from './machine.ts';
+import type { Swtpm } from './swtpm.ts';
 
 export const CC = {
   nvUndefineSpace: 0x122,

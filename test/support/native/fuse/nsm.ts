@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { decode, encode } from 'cborg';
-import { createDevelopmentNitroPki } from '../../../../src/simulator/nitro/nitro-pki.js';
-import { developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.js';
-import { signNsmDocument } from '../../../../src/simulator/nitro/development-nsm.js';
-import { readCallerMemory, writeCallerMemory } from './caller-memory.js';
-import { ErrnoQueue, NO_NSM_FAULTS, type NsmFaults } from './faults.js';
-import { imageHash, seed } from './machine.js';
-import { ERRNO, refuse, type FileNode, type IoctlCall } from './nodes.js';
+import { createDevelopmentNitroPki } from '../../../../src/simulator/nitro/nitro-pki.ts';
+import { developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.ts';
+import { signNsmDocument } from '../../../../src/simulator/nitro/development-nsm.ts';
+import { readCallerMemory, writeCallerMemory } from './caller-memory.ts';
+import { ErrnoQueue, NO_NSM_FAULTS, type NsmFaults } from './faults.ts';
+import { imageHash, seed } from './machine.ts';
+import { ERRNO, refuse, type FileNode, type IoctlCall } from './nodes.ts';
 
 const NSM_RAW = 0xc0200a00;
 const MAX_REQUEST = 0x1000;

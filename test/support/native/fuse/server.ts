@@ -1,17 +1,17 @@
 // Serves imitated evidence interfaces of the kernel on the descriptor FUSE_FD. Follows its parent's messages
 // (control.ts), and ends with its parent.
-import { serve } from './session.js';
-import { directory } from './nodes.js';
-import type { Order, Seen } from './control.js';
-import { imageHash } from './machine.js';
-import { Nsm } from './nsm.js';
-import { SnpGuest } from './snp-guest.js';
-import { NitroTpmProxy } from './nitro-tpm.js';
-import { Swtpm } from './swtpm.js';
-import { TdxGuest } from './tdx-guest.js';
-import { TpmDevice } from './tpm-device.js';
-import { TrustDomain } from './trust-domain.js';
-import { Tsm } from './tsm.js';
+import { serve } from './session.ts';
+import { directory } from './nodes.ts';
+import type { Order, Seen } from './control.ts';
+import { imageHash } from './machine.ts';
+import { Nsm } from './nsm.ts';
+import { SnpGuest } from './snp-guest.ts';
+import { NitroTpmProxy } from './nitro-tpm.ts';
+import { Swtpm } from './swtpm.ts';
+import { TdxGuest } from './tdx-guest.ts';
+import { TpmDevice } from './tpm-device.ts';
+import { TrustDomain } from './trust-domain.ts';
+import { Tsm } from './tsm.ts';
 
 const domain = new TrustDomain(imageHash);
 const tsm = new Tsm({ name: 'tdx_guest', evidence: (inblob) => domain.quote(inblob), auxiliary: null });

@@ -1,8 +1,8 @@
 import { read, writeSync } from 'node:fs';
 import { promisify } from 'node:util';
-import { ERRNO, Errno, refuse, type DirectoryNode, type Node, type OpenFile } from './nodes.js';
-import * as wire from './wire.js';
-import { OPCODE, type Request } from './wire.js';
+import { ERRNO, Errno, refuse, type DirectoryNode, type Node, type OpenFile } from './nodes.ts';
+import * as wire from './wire.ts';
+import { OPCODE, type Request } from './wire.ts';
 
 const readAsync = promisify(read);
 

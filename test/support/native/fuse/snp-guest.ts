@@ -1,15 +1,15 @@
-import { snpImageHashOf } from '../../../../src/attestation/evidence/vm-config.js';
-import { mrConfigHostData } from '../../../../src/attestation/sev-snp/mr-config.js';
-import { mrConfigDocument, snpBoot } from '../../../../src/simulator/snp/snp-platform.js';
-import { snpCertificateChain } from '../../../../src/simulator/snp/snp-certificates.js';
-import { snpLaunchDigest } from '../../../../src/simulator/snp/snp-machine.js';
-import { createDevelopmentSnpPki } from '../../../../src/simulator/snp/snp-pki.js';
-import { DEFAULT_POLICY, signSnpReport } from '../../../../src/simulator/snp/snp-report.js';
-import { readCallerMemory, writeCallerMemory } from './caller-memory.js';
-import { ErrnoQueue, NO_SNP_FAULTS, type SnpFaults } from './faults.js';
-import { app, imageHash, seed } from './machine.js';
-import { ERRNO, refuse, type FileNode, type IoctlCall } from './nodes.js';
-import { Tsm } from './tsm.js';
+import { snpImageHashOf } from '../../../../src/attestation/evidence/vm-config.ts';
+import { mrConfigHostData } from '../../../../src/attestation/sev-snp/mr-config.ts';
+import { mrConfigDocument, snpBoot } from '../../../../src/simulator/snp/snp-platform.ts';
+import { snpCertificateChain } from '../../../../src/simulator/snp/snp-certificates.ts';
+import { snpLaunchDigest } from '../../../../src/simulator/snp/snp-machine.ts';
+import { createDevelopmentSnpPki } from '../../../../src/simulator/snp/snp-pki.ts';
+import { DEFAULT_POLICY, signSnpReport } from '../../../../src/simulator/snp/snp-report.ts';
+import { readCallerMemory, writeCallerMemory } from './caller-memory.ts';
+import { ErrnoQueue, NO_SNP_FAULTS, type SnpFaults } from './faults.ts';
+import { app, imageHash, seed } from './machine.ts';
+import { ERRNO, refuse, type FileNode, type IoctlCall } from './nodes.ts';
+import { Tsm } from './tsm.ts';
 
 const GET_EXTENDED_REPORT = 0xc0205302;
 /** snp_ext_report_req: report data, VMPL, reserved bytes; then address and size of the buffer for certificates. */

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { readCallerMemory } from './caller-memory.js';
-import { ErrnoQueue, NO_RTMR_FAULTS, type RtmrFaults } from './faults.js';
-import { ERRNO, directory, refuse, slice, type DirectoryNode, type FileNode, type IoctlCall } from './nodes.js';
-import type { TrustDomain } from './trust-domain.js';
+import { readCallerMemory } from './caller-memory.ts';
+import { ErrnoQueue, NO_RTMR_FAULTS, type RtmrFaults } from './faults.ts';
+import { ERRNO, directory, refuse, slice, type DirectoryNode, type FileNode, type IoctlCall } from './nodes.ts';
+import type { TrustDomain } from './trust-domain.ts';
 
 const GET_REPORT = 0xc4405401;
 const EXTEND_RTMR = 0x80315403;

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { ErrnoQueue, NO_TPM_FAULTS, type TpmFaults } from './faults.js';
-import { ERRNO, refuse, type FileNode, type OpenFile } from './nodes.js';
-import type { Swtpm } from './swtpm.js';
+import { ErrnoQueue, NO_TPM_FAULTS, type TpmFaults } from './faults.ts';
+import { ERRNO, refuse, type FileNode, type OpenFile } from './nodes.ts';
+import type { Swtpm } from './swtpm.ts';
 
 /** TPM_BUFSIZE of drivers/char/tpm/tpm.h. */
 const MAX_COMMAND = 4096;

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
-import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.js';
-import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx/tdx-pki.js';
+import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.ts';
+import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx/tdx-pki.ts';
 import {
   createDevelopmentQuoter,
   DEFAULT_TD_ATTRIBUTES,
   DEFAULT_XFAM,
   type TdMeasurements,
-} from '../../../../src/simulator/tdx/tdx-quote.js';
-import { seed } from './machine.js';
+} from '../../../../src/simulator/tdx/tdx-quote.ts';
+import { seed } from './machine.ts';
 
 const ZERO_48 = new Uint8Array(48);
 /** TDREPORT_STRUCT: Intel TDX module ABI, REPORTMACSTRUCT and TDINFO_STRUCT. */

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { ErrnoQueue, NO_TSM_FAULTS, type TsmFaults } from './faults.js';
+import { ErrnoQueue, NO_TSM_FAULTS, type TsmFaults } from './faults.ts';
 import {
   ERRNO,
   attribute,
@@ -10,7 +10,7 @@ import {
   type FileNode,
   type OpenFile,
   type OpenMode,
-} from './nodes.js';
+} from './nodes.ts';
 
 /** TSM_INBLOB_MAX of include/linux/tsm.h. */
 const MAX_INBLOB = 64;

@@ -1,20 +1,20 @@
 // Generates the files from which `dstack-cloud` creates a machine. The project's administrators can read all of them.
 import { randomBytes } from 'node:crypto';
-import { sha256 } from '../../../../lib/crypto/sha256.js';
-import { hex } from '../../../../lib/encoding/hex.js';
-import { readDockerCompose } from '../../../shared/compose/docker-compose.js';
-import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.js';
-import type { FleetFile, Gcp, ReplicaEntry } from '../../../shared/fleet-file/entries.js';
-import type { MachineFacts } from '../../../shared/fleet-file/machine-settings.js';
-import { imageName, namedPath } from '../../../shared/fleet-folder/named-files.js';
-import { makeManifest } from '../../../shared/project/manifest.js';
-import { APP_COMPOSE, EXPECT, firstAppId } from '../../../shared/project/project.js';
-import { gcpImageHash, NO_ENV_FILE } from '../../folder/cloud-project.js';
-import { createMachineFolder, jsonText, type Machine } from '../../folder/machines.js';
-import { refused } from '../../run.js';
-import { composeFile, diskSize } from '../machine-files.js';
-import { inputsOf } from '../machines.js';
-import { bucketOf, NETWORK, TAGS } from './project.js';
+import { sha256 } from '../../../../lib/crypto/sha256.ts';
+import { hex } from '../../../../lib/encoding/hex.ts';
+import { readDockerCompose } from '../../../shared/compose/docker-compose.ts';
+import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.ts';
+import type { FleetFile, Gcp, ReplicaEntry } from '../../../shared/fleet-file/entries.ts';
+import type { MachineFacts } from '../../../shared/fleet-file/machine-settings.ts';
+import { imageName, namedPath } from '../../../shared/fleet-folder/named-files.ts';
+import { makeManifest } from '../../../shared/project/manifest.ts';
+import { APP_COMPOSE, EXPECT, firstAppId } from '../../../shared/project/project.ts';
+import { gcpImageHash, NO_ENV_FILE } from '../../folder/cloud-project.ts';
+import { createMachineFolder, jsonText, type Machine } from '../../folder/machines.ts';
+import { refused } from '../../run.ts';
+import { composeFile, diskSize } from '../machine-files.ts';
+import { inputsOf } from '../machines.ts';
+import { bucketOf, NETWORK, TAGS } from './project.ts';
 
 export const KEY_CHARACTERS = 'A-Za-z0-9_~=.+/-';
 

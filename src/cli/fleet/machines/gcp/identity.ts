@@ -1,15 +1,15 @@
 // Takes the measurement and the device of a machine from its signed evidence, and never from what it merely shows.
 import { setTimeout as delay } from 'node:timers/promises';
-import { sha256 } from '../../../../lib/crypto/sha256.js';
-import { hex } from '../../../../lib/encoding/hex.js';
-import { CommandError } from '../../../../lib/errors/command-error.js';
-import { callUrl } from '../../../call-url.js';
-import { trustOfFleet } from '../../../shared/evidence/trust.js';
-import { verifyGcpMachine } from '../../../shared/evidence/verify-machine.js';
-import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.js';
-import type { FleetFile } from '../../../shared/fleet-file/entries.js';
-import { hostOf } from '../../../shared/fleet-file/fleet-schema.js';
-import { type Machine, readAppComposeOf } from '../../folder/machines.js';
+import { sha256 } from '../../../../lib/crypto/sha256.ts';
+import { hex } from '../../../../lib/encoding/hex.ts';
+import { CommandError } from '../../../../lib/errors/command-error.ts';
+import { callUrl } from '../../../call-url.ts';
+import { trustOfFleet } from '../../../shared/evidence/trust.ts';
+import { verifyGcpMachine } from '../../../shared/evidence/verify-machine.ts';
+import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.ts';
+import type { FleetFile } from '../../../shared/fleet-file/entries.ts';
+import { hostOf } from '../../../shared/fleet-file/fleet-schema.ts';
+import { type Machine, readAppComposeOf } from '../../folder/machines.ts';
 
 const PAUSE_MS = 3_000;
 

@@ -1,28 +1,28 @@
 // The machines on Google Cloud. The commands create them and set their firewall. A person keeps DNS, and deletes.
 import { lookup } from 'node:dns/promises';
-import { CommandError } from '../../../../lib/errors/command-error.js';
-import { kmsUrlsOf, serviceHosts } from '../../../shared/fleet-file/cloud-file.js';
-import type { Gcp } from '../../../shared/fleet-file/entries.js';
-import { hostOf } from '../../../shared/fleet-file/fleet-schema.js';
-import { type Code, finding, stoppedAt } from '../../finding.js';
-import { readApps } from '../../folder/apps.js';
+import { CommandError } from '../../../../lib/errors/command-error.ts';
+import { kmsUrlsOf, serviceHosts } from '../../../shared/fleet-file/cloud-file.ts';
+import type { Gcp } from '../../../shared/fleet-file/entries.ts';
+import { hostOf } from '../../../shared/fleet-file/fleet-schema.ts';
+import { type Code, finding, stoppedAt } from '../../finding.ts';
+import { readApps } from '../../folder/apps.ts';
 import {
   gcpImageHash,
   removeDeployments,
   saveCloudConfig,
   shipsOwnManifest,
   withDeployment,
-} from '../../folder/cloud-project.js';
-import { hasMark, type Machine, readMachines, saveIdentity } from '../../folder/machines.js';
-import type { Wait } from '../../policy/policy.js';
-import { refused, type Run, warn } from '../../run.js';
-import { isDown, isInFleetFile, type Replica } from '../../state/replicas.js';
-import { measurementsOf } from '../machines.js';
-import type { Identity, Machines, Presence } from '../platform.js';
-import { describeOnGcp, imageFolderOf, KEY_CHARACTERS, keyVariablesOf } from './files.js';
-import { evidenceOf, identityIn } from './identity.js';
-import { addressOf, type Instance, type Place, Project, regionOf, TAGS } from './project.js';
-import { dstackCloud } from './tools.js';
+} from '../../folder/cloud-project.ts';
+import { hasMark, type Machine, readMachines, saveIdentity } from '../../folder/machines.ts';
+import type { Wait } from '../../policy/policy.ts';
+import { refused, type Run, warn } from '../../run.ts';
+import { isDown, isInFleetFile, type Replica } from '../../state/replicas.ts';
+import { measurementsOf } from '../machines.ts';
+import type { Identity, Machines, Presence } from '../platform.ts';
+import { describeOnGcp, imageFolderOf, KEY_CHARACTERS, keyVariablesOf } from './files.ts';
+import { evidenceOf, identityIn } from './identity.ts';
+import { addressOf, type Instance, type Place, Project, regionOf, TAGS } from './project.ts';
+import { dstackCloud } from './tools.ts';
 
 const BOOT_MS = 180_000;
 

@@ -1,9 +1,9 @@
 // The resources of a Google Cloud project that the replicas need. The commands create them, and delete only their own uploads.
 import { z } from 'zod';
-import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.js';
-import type { Gcp } from '../../../shared/fleet-file/entries.js';
-import type { Run } from '../../run.js';
-import { askGcloud, gcloud } from './tools.js';
+import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.ts';
+import type { Gcp } from '../../../shared/fleet-file/entries.ts';
+import type { Run } from '../../run.ts';
+import { askGcloud, gcloud } from './tools.ts';
 
 /** In a network of their own, no rule of the project's, such as default-allow-internal, reaches the replicas. */
 export const NETWORK = 'dstack-kms';

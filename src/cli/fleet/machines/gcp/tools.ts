@@ -2,10 +2,10 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { z } from 'zod';
-import { parseIfJson } from '../../../../lib/encoding/json-limits.js';
-import { CommandError } from '../../../../lib/errors/command-error.js';
-import { withProgress } from '../../../progress.js';
-import { cloudConfigFile } from '../../folder/cloud-project.js';
+import { parseIfJson } from '../../../../lib/encoding/json-limits.ts';
+import { CommandError } from '../../../../lib/errors/command-error.ts';
+import { withProgress } from '../../../progress.ts';
+import { cloudConfigFile } from '../../folder/cloud-project.ts';
 
 /** The first deployment uploads the OS image. */
 const TIMEOUT_MS = { gcloud: 300_000, 'dstack-cloud': 3_600_000 };

@@ -1,8 +1,8 @@
-import { AGENT_SERVICE, IMAGE_SOCKET } from '../agent-service.js';
-import { mountsOf } from '../short-forms.js';
-import { type Table, tableOf } from '../tree.js';
-import { type Application, listed } from './application.js';
-import { onMachine } from './paths.js';
+import { AGENT_SERVICE, IMAGE_SOCKET } from '../agent-service.ts';
+import { mountsOf } from '../short-forms.ts';
+import { type Table, tableOf } from '../tree.ts';
+import { type Application, listed } from './application.ts';
+import { onMachine } from './paths.ts';
 
 /** Warns of uses of our agent's service that start, but do not act as their author expects. */
 export function* agentServiceWarnings({ document, services }: Application): Iterable<string> {

@@ -1,16 +1,16 @@
-import { allowedNames } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
-import { type Table, textsOf } from '../tree.js';
+import { allowedNames } from '../../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { type Table, textsOf } from '../tree.ts';
 
-import { agentServiceWarnings } from './agent-service.js';
-import type { Application, Finding, UnmeasuredCode } from './application.js';
-import { clearSecretWarnings } from './clear-secrets.js';
-import { configWarnings } from './configs.js';
-import { foreignCodeWarnings } from './foreign-code.js';
-import { imageWarnings } from './images.js';
-import { newerKeyWarnings } from './newer-keys.js';
-import { pathWarnings } from './paths.js';
-import { sealableWarnings } from './sealable.js';
-import { unusedRuleWarnings } from './unused-rules.js';
+import { agentServiceWarnings } from './agent-service.ts';
+import type { Application, Finding, UnmeasuredCode } from './application.ts';
+import { clearSecretWarnings } from './clear-secrets.ts';
+import { configWarnings } from './configs.ts';
+import { foreignCodeWarnings } from './foreign-code.ts';
+import { imageWarnings } from './images.ts';
+import { newerKeyWarnings } from './newer-keys.ts';
+import { pathWarnings } from './paths.ts';
+import { sealableWarnings } from './sealable.ts';
+import { unusedRuleWarnings } from './unused-rules.ts';
 
 const KINDS: readonly ((application: Application) => Iterable<Finding>)[] = [
   imageWarnings,

@@ -1,5 +1,5 @@
-import type { Services } from '../extends.js';
-import { shortened, type Table } from '../tree.js';
+import type { Services } from '../extends.ts';
+import { shortened, type Table } from '../tree.ts';
 
 /** What the warnings are about. */
 export interface Application {

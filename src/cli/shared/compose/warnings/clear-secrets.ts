@@ -1,7 +1,7 @@
-import { buildOf } from '../extends.js';
-import { withDefaults } from '../template.js';
-import { assignmentsOf, dotted, eachText, listOf, type Path } from '../tree.js';
-import { type Application, listed } from './application.js';
+import { buildOf } from '../extends.ts';
+import { withDefaults } from '../template.ts';
+import { assignmentsOf, dotted, eachText, listOf, type Path } from '../tree.ts';
+import { type Application, listed } from './application.ts';
 
 // The measured file is no secret. Whether a text is one can only be guessed, from its name or its form.
 

@@ -1,7 +1,7 @@
-import { sha256 } from '../../../../lib/crypto/sha256.js';
-import { hex } from '../../../../lib/encoding/hex.js';
-import { eachText, listOf, shortened, shortOr, type Table, tableOf } from '../tree.js';
-import { type Application, Groups, listed } from './application.js';
+import { sha256 } from '../../../../lib/crypto/sha256.ts';
+import { hex } from '../../../../lib/encoding/hex.ts';
+import { eachText, listOf, shortened, shortOr, type Table, tableOf } from '../tree.ts';
+import { type Application, Groups, listed } from './application.ts';
 
 /** A script that removes the containers makes Compose create them anew. */
 export const RECREATES = /--force-recreate|\bcompose\b.{0,200}\s(down|rm)\b|\bdocker\s+(rm|container\s+(rm|prune))\b/;

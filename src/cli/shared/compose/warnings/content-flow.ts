@@ -1,8 +1,8 @@
 // Follows content that is not measured through shell commands: through pipes, variables and files, to where it is run.
 import { posix } from 'node:path';
-import { sha256 } from '../../../../lib/crypto/sha256.js';
-import { hex } from '../../../../lib/encoding/hex.js';
-import { type Command, literalCommand, readShell, type Word } from '../shell.js';
+import { sha256 } from '../../../../lib/crypto/sha256.ts';
+import { hex } from '../../../../lib/encoding/hex.ts';
+import { type Command, literalCommand, readShell, type Word } from '../shell.ts';
 import {
   type Call,
   codeOf,
@@ -12,10 +12,10 @@ import {
   followsBranch,
   maySaveInput,
   printsNoResponse,
-} from './known-programs.js';
-import { registryCodeOf } from './packages.js';
-import { callOf, INTERPRETER, nameOf, SHELL, STARTS_NOTHING } from './shell-programs.js';
-import { LOADS_CODE } from './special-variables.js';
+} from './known-programs.ts';
+import { registryCodeOf } from './packages.ts';
+import { callOf, INTERPRETER, nameOf, SHELL, STARTS_NOTHING } from './shell-programs.ts';
+import { LOADS_CODE } from './special-variables.ts';
 
 /** This content is not measured. */
 export interface Origin {

@@ -1,15 +1,15 @@
 // Finds the places at which a measured command runs a file of the host, a download or a package from a registry.
 import { posix } from 'node:path';
-import { buildOf } from '../extends.js';
-import { splitArguments } from '../shell.js';
-import { mountsOf } from '../short-forms.js';
-import { variablesIn, withDefaults } from '../template.js';
-import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
-import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
-import { ContentFlow, type Origin } from './content-flow.js';
-import { dockerfileSteps } from './dockerfile.js';
-import { onMachine } from './paths.js';
-import { HOOKS } from './sealable.js';
+import { buildOf } from '../extends.ts';
+import { splitArguments } from '../shell.ts';
+import { mountsOf } from '../short-forms.ts';
+import { variablesIn, withDefaults } from '../template.ts';
+import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.ts';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.ts';
+import { ContentFlow, type Origin } from './content-flow.ts';
+import { dockerfileSteps } from './dockerfile.ts';
+import { onMachine } from './paths.ts';
+import { HOOKS } from './sealable.ts';
 
 const NOT_OF_THE_HOST = ['app-compose.json', 'docker-compose.yaml', 'persistent', '.host-shared/app-compose.json'];
 

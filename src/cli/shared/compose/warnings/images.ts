@@ -1,9 +1,9 @@
-import { buildOf } from '../extends.js';
-import { mountsOf } from '../short-forms.js';
-import { withDefaults } from '../template.js';
-import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
-import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
-import { dockerfileInputs } from './dockerfile.js';
+import { buildOf } from '../extends.ts';
+import { mountsOf } from '../short-forms.ts';
+import { withDefaults } from '../template.ts';
+import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.ts';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.ts';
+import { dockerfileInputs } from './dockerfile.ts';
 
 export const isPinned = (image: string): boolean => /@(sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$/.test(image);
 /** Under any other `pull_policy`, a registry's image can replace the one that was built. */

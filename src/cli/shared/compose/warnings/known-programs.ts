@@ -1,7 +1,7 @@
 // Says how well-known programs download, copy and run files. No such list is complete.
 import { posix } from 'node:path';
-import { INTERPRETER, SHELL, STARTS_NOTHING } from './shell-programs.js';
-import { anyOf } from './special-variables.js';
+import { INTERPRETER, SHELL, STARTS_NOTHING } from './shell-programs.ts';
+import { anyOf } from './special-variables.ts';
 
 /** A program's name, and its arguments. NUL stands for a part that is known only on the machine. */
 export type Call = readonly [program: string, ...operands: string[]];

@@ -1,5 +1,5 @@
-import { listOf, type Table, tableOf } from '../tree.js';
-import { type Application, listed } from './application.js';
+import { listOf, type Table, tableOf } from '../tree.ts';
+import { type Application, listed } from './application.ts';
 
 /** The keys of a service that Compose 5.5 takes and the Compose of dstack's OS images refuses. `*` is any name or entry. */
 const NEWER = [

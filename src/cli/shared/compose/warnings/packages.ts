@@ -1,11 +1,11 @@
 // Finds commands that take code from a registry. The match is loose, because no list has every option and every wrapper:
 // a package manager counts anywhere in a command, and its verb anywhere after it.
 import { posix } from 'node:path';
-import { shortened } from '../tree.js';
-import { isPinned } from './images.js';
-import { type Call, isOption } from './known-programs.js';
-import { STARTS_NOTHING } from './shell-programs.js';
-import { anyOf } from './special-variables.js';
+import { shortened } from '../tree.ts';
+import { isPinned } from './images.ts';
+import { type Call, isOption } from './known-programs.ts';
+import { STARTS_NOTHING } from './shell-programs.ts';
+import { anyOf } from './special-variables.ts';
 
 export interface RegistryCode {
   readonly name: string;

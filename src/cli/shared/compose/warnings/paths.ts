@@ -1,10 +1,10 @@
 import { posix } from 'node:path';
-import { AGENT_SERVICE, HOST_SHARED } from '../agent-service.js';
-import { mountsOf } from '../short-forms.js';
-import { withDefaults } from '../template.js';
-import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
-import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
-import { LOADS_CODE } from './special-variables.js';
+import { AGENT_SERVICE, HOST_SHARED } from '../agent-service.ts';
+import { mountsOf } from '../short-forms.ts';
+import { withDefaults } from '../template.ts';
+import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.ts';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.ts';
+import { LOADS_CODE } from './special-variables.ts';
 
 // A guest runs Compose in /dstack, with none of the user's files.
 

@@ -1,8 +1,8 @@
 import { posix } from 'node:path';
-import { allowedNames, hasRule } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
-import { buildOf } from '../extends.js';
-import { splitArguments } from '../shell.js';
-import { hasVariable, variablesIn } from '../template.js';
+import { allowedNames, hasRule } from '../../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { buildOf } from '../extends.ts';
+import { splitArguments } from '../shell.ts';
+import { hasVariable, variablesIn } from '../template.ts';
 import {
   assignmentsOf,
   dotted,
@@ -13,10 +13,10 @@ import {
   type Table,
   tableOf,
   textsOf,
-} from '../tree.js';
-import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
-import { isPinned } from './images.js';
-import { type Effect, ShellUses } from './shell-uses.js';
+} from '../tree.ts';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.ts';
+import { isPinned } from './images.ts';
+import { type Effect, ShellUses } from './shell-uses.ts';
 import {
   anyOf,
   CHOOSES_PEERS,
@@ -26,7 +26,7 @@ import {
   namesPeer,
   OF_A_SCRIPT,
   STEERS_START,
-} from './special-variables.js';
+} from './special-variables.ts';
 
 // Anybody can seal, so the host chooses the value of every allowed name. That is harmless in two places: as the value of
 // an ordinary variable of a container, and as a secret. Every other place gets a warning.

@@ -1,7 +1,7 @@
 // Finds the program that a shell command starts.
 import { posix } from 'node:path';
-import type { Word } from '../shell.js';
-import { anyOf } from './special-variables.js';
+import type { Word } from '../shell.ts';
+import { anyOf } from './special-variables.ts';
 
 const KEYWORD = anyOf(String.raw`if then elif else while until do time ! \{`);
 /** They start the program that follows their options. */

@@ -1,7 +1,7 @@
-import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../shell.js';
-import { Groups } from './application.js';
-import { callOf, INTERPRETER, nameOf, STARTS_NOTHING } from './shell-programs.js';
-import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables.js';
+import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../shell.ts';
+import { Groups } from './application.ts';
+import { callOf, INTERPRETER, nameOf, STARTS_NOTHING } from './shell-programs.ts';
+import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables.ts';
 
 // In a shell, a value is harmless as a quoted argument of a fixed program that does not run its arguments. Every other use
 // is reported.

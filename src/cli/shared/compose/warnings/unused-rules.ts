@@ -1,7 +1,7 @@
-import { allowedNames, hasRule } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
-import { isVariableName } from '../../../../lib/crypto/sealed-env/variables.js';
-import { shortQuote } from '../../../../lib/encoding/printable.js';
-import { type Application, listed } from './application.js';
+import { allowedNames, hasRule } from '../../../../lib/crypto/sealed-env/allowed-envs.ts';
+import { isVariableName } from '../../../../lib/crypto/sealed-env/variables.ts';
+import { shortQuote } from '../../../../lib/encoding/printable.ts';
+import { type Application, listed } from './application.ts';
 
 /** A rule for a misspelt name leaves the variable that was meant without one. Any mention of a name counts as a use. */
 export function* unusedRuleWarnings({ document, entries, script }: Application): Iterable<string> {

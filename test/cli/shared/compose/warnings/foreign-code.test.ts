@@ -1,8 +1,8 @@
 // One examination serves every place in which shell text can stand.
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.js';
-import { unmeasuredCodeOf, warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.js';
-import { IMAGE, SOCKET } from '../../../../support/cli/project.js';
+import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.ts';
+import { unmeasuredCodeOf, warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.ts';
+import { IMAGE, SOCKET } from '../../../../support/cli/project.ts';
 
 const SUM = 'ab'.repeat(32);
 const URL = 'https://example.com';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.js';
-import { warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.js';
-import { IMAGE, SOCKET } from '../../../../support/cli/project.js';
+import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.ts';
+import { warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.ts';
+import { IMAGE, SOCKET } from '../../../../support/cli/project.ts';
 
 function warnings(keys: object, members: object = {}): string[] {
   const web = { image: IMAGE, volumes: [SOCKET], environment: { X: '${X}' }, ...keys };

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.js';
-import { warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.js';
-import { IMAGE, SOCKET } from '../../../../support/cli/project.js';
+import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.ts';
+import { warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.ts';
+import { IMAGE, SOCKET } from '../../../../support/cli/project.ts';
 
 /** A service that gives no cause for a warning but what `keys` and `top` add. */
 function warnings(keys: object, top: object = {}, members: object = {}): string[] {

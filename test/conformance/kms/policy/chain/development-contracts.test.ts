@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { bytecode } from '../../../../../src/cli/dev/chain/development-chain.js';
-import type { Hex } from '../../../../../src/kms/policy/chain/abi.js';
-import { recorded, type RecordedTransaction } from '../../../../support/chain/exchanges.js';
-import { startTestChain } from '../../../../support/chain/test-chain.js';
+import { bytecode } from '../../../../../src/cli/dev/chain/development-chain.ts';
+import type { Hex } from '../../../../../src/kms/policy/chain/abi.ts';
+import { recorded, type RecordedTransaction } from '../../../../support/chain/exchanges.ts';
+import { startTestChain } from '../../../../support/chain/test-chain.ts';
 
 const decisions = recorded('calls-old', 'calls-epochs').filter(
   ({ input, decoded }) => input !== undefined && decoded !== undefined,

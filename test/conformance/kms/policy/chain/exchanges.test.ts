@@ -1,12 +1,12 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { type AbiValue, type Call, contractFunction } from '../../../../../src/kms/policy/chain/abi.js';
-import { KMS } from '../../../../../src/kms/policy/chain/functions.js';
-import { epochCall, oldCall, type DecisionRequest } from '../../../../../src/kms/policy/chain/requests.js';
-import { NoVote, readBytes, readCall, readHeader, readQuantity } from '../../../../../src/kms/policy/chain/votes.js';
-import { printable } from '../../../../../src/lib/encoding/printable.js';
-import { type Exchange, recorded, type RecordedTransaction } from '../../../../support/chain/exchanges.js';
-import { filled, steppedPolicy } from '../../../../support/chain/machines.js';
-import { startProxy } from '../../../../support/chain/rpc-proxy.js';
+import { type AbiValue, type Call, contractFunction } from '../../../../../src/kms/policy/chain/abi.ts';
+import { KMS } from '../../../../../src/kms/policy/chain/functions.ts';
+import { epochCall, oldCall, type DecisionRequest } from '../../../../../src/kms/policy/chain/requests.ts';
+import { NoVote, readBytes, readCall, readHeader, readQuantity } from '../../../../../src/kms/policy/chain/votes.ts';
+import { printable } from '../../../../../src/lib/encoding/printable.ts';
+import { type Exchange, recorded, type RecordedTransaction } from '../../../../support/chain/exchanges.ts';
+import { filled, steppedPolicy } from '../../../../support/chain/machines.ts';
+import { startProxy } from '../../../../support/chain/rpc-proxy.ts';
 
 const all = recorded('calls-old', 'calls-epochs', 'node-errors');
 const RESULTS: Readonly<Record<string, string>> = { owner: 'address', pendingOwner: 'address', getMinDelay: 'uint256' };

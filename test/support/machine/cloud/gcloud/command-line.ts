@@ -1,6 +1,6 @@
 // Reads a command line of `gcloud`, and writes its answer.
 import { stringify } from 'yaml';
-import { PROJECT_ID } from '../resources.js';
+import { PROJECT_ID } from '../resources.ts';
 
 export interface Command {
   /** Its words, then `<operand>` if it has one, then its flags. A flag that takes a value ends in `=`. */

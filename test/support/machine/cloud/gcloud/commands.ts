@@ -1,13 +1,13 @@
 // The commands of `gcloud` that the fleet, upstream's `dstack-cloud` and the guides' readers use.
 import { matchesGlob } from 'node:path';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../../../src/simulator/tpm/tpm-pki.js';
-import type { Machine } from '../../machine.js';
-import { ANYWHERE, DEFAULT_NETWORK } from '../firewall.js';
-import type { Google } from '../google.js';
-import { notFound, PROJECT_ID } from '../resources.js';
-import { filesOnDisk, parseUrl } from '../storage.js';
-import { type Command, type Flags, PartialList } from './command-line.js';
-import { addressShape, bucketShape, imageShape, instanceShape, networkShape, ruleShape } from './shapes.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../../../src/simulator/tpm/tpm-pki.ts';
+import type { Machine } from '../../machine.ts';
+import { ANYWHERE, DEFAULT_NETWORK } from '../firewall.ts';
+import type { Google } from '../google.ts';
+import { notFound, PROJECT_ID } from '../resources.ts';
+import { filesOnDisk, parseUrl } from '../storage.ts';
+import { type Command, type Flags, PartialList } from './command-line.ts';
+import { addressShape, bucketShape, imageShape, instanceShape, networkShape, ruleShape } from './shapes.ts';
 
 const command = (usage: string, run: Command['run']): Command => ({ usage, run });
 

@@ -1,8 +1,8 @@
 // Resources as Google's APIs show them. Those leave out a list that is empty.
-import type { Rule } from '../firewall.js';
-import type { Google, StaticAddress } from '../google.js';
-import { PROJECT_ID } from '../resources.js';
-import type { Bucket, DiskImage } from '../storage.js';
+import type { Rule } from '../firewall.ts';
+import type { Google, StaticAddress } from '../google.ts';
+import { PROJECT_ID } from '../resources.ts';
+import type { Bucket, DiskImage } from '../storage.ts';
 
 const link = (...path: string[]): string =>
   `https://www.googleapis.com/compute/v1/projects/${PROJECT_ID}/${path.join('/')}`;

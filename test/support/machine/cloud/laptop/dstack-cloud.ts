@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { Command, Option } from 'commander';
-import type { Described } from '../google.js';
+import type { Described } from '../google.ts';
 import { ask, main } from './control.ts';
 import * as project from './project.ts';
 

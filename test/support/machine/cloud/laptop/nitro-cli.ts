@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { Command } from 'commander';
-import type { NewEnclave } from '../enclaves.js';
+import type { NewEnclave } from '../enclaves.ts';
 import { ask, main } from './control.ts';
 import { eifOf, type EnclaveImage, imageIn, measurementsOf } from './eif.ts';
 
