@@ -149,6 +149,9 @@ export default defineConfig(({ mode }) => {
   }
   if (isSample() && (mode === 'slow' || mode === 'machine'))
     console.error(`NOT RUN in this sample: ${waitingFiles(mode).length} files of test/support/long-files.ts.`);
+  const alias = [
+    { find: /^.*\/program-path\.ts$/, replacement: join(import.meta.dirname, 'test/support/bundled-programs.ts') },
+  ];
   // All suites transform the same sources.
-  return { root: import.meta.dirname, test: { ...test, fsModuleCache: true } };
+  return { root: import.meta.dirname, test: { ...test, alias, fsModuleCache: true } };
 });

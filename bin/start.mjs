@@ -1,5 +1,4 @@
-// The installed package runs its bundles. So does a checkout, unless its last build was that of `npm start`, which makes
-// none. A checkout that was never built builds itself first.
+// The installed package runs its bundles, and so does a clone after `npm run build`. Any other clone runs its sources.
 import { existsSync } from 'node:fs';
 import { CANNOT_RUN } from './required-node.mjs';
 
@@ -10,20 +9,19 @@ const at = (path) => new URL(`../${path}`, import.meta.url);
  * @param bundle its name in dist/commands
  */
 export async function start(program, bundle = program) {
-  const isCheckout = existsSync(at('scripts/setup.mjs'));
-  const isBundled = !isCheckout || ['dist/compiled', 'dist/commands'].every((path) => existsSync(at(path)));
-  const entry = at(isBundled ? `dist/commands/${bundle}` : `dist/src/bin/${program}`);
-  const built = existsSync(entry);
-  if (!built && !isCheckout) {
+  const entry = at(`dist/commands/${bundle}.js`);
+  const isClone = existsSync(at('scripts/setup.mjs'));
+  if (existsSync(entry) && (!isClone || existsSync(at('dist/compiled')))) return import(entry.href);
+  if (!isClone) {
     console.error(
       'dstack: npm did not run the `prepare` script of this package. Install the tarball of `npm pack` instead.',
     );
     process.exit(CANNOT_RUN);
   }
-  if (!built) {
+  if (!existsSync(at('dist/page-and-client'))) {
     await (await import('../scripts/setup/packages.mjs')).installPackages();
     await import('../scripts/install-native.mjs');
-    await (await import('../scripts/setup/compile.mjs')).compileServices();
+    await (await import('../scripts/setup/compile.mjs')).buildPageAndClient();
   }
-  await import(entry.href);
+  return import(at(`src/bin/${program}.ts`).href);
 }

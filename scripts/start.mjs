@@ -1,8 +1,8 @@
-// `npm start`: installs packages and compiles what is not up to date, then runs `dstack dev`.
+// `npm start`: installs packages, and runs `dstack dev` from the sources.
 // oxlint-disable-next-line import/no-unassigned-import -- it ends an older Node before the imports below
 import '../bin/required-node.mjs';
 
-const { compileServices } = await import('./setup/compile.mjs');
+const { buildPageAndClient } = await import('./setup/compile.mjs');
 const { installPackages } = await import('./setup/packages.mjs');
 
 /** npm takes options that are not behind `--` for its own, and passes on only that they were there. */
@@ -31,11 +31,11 @@ function fail(message) {
 
 const options = optionsTakenByNpm();
 await installPackages();
-await compileServices();
+await buildPageAndClient();
 // npm has moved to the top of the clone, but the user's paths start where the command was typed.
 if (process.env.npm_lifecycle_event === 'start' && process.env.INIT_CWD) {
   process.chdir(process.env.INIT_CWD);
   process.env.PWD = process.env.INIT_CWD;
 }
 process.argv.splice(2, 0, 'dev', ...options);
-await import('../dist/src/bin/dstack.js');
+await import('../src/bin/dstack.ts');

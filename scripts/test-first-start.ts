@@ -53,11 +53,11 @@ async function interrupt(command: Command, signal: NodeJS.Signals, onceThereIs: 
 
 void test('two starts at once finish what interrupted ones left, and install no tools', async () => {
   await interrupt(npm(['start', '--', '--once']), 'SIGINT', 'node_modules/zod');
-  await interrupt(npm(['start', '--', '--once']), 'SIGKILL', 'dist/src');
+  await interrupt(npm(['start', '--', '--once']), 'SIGKILL', 'dist');
   const outputs = await Promise.all([1, 2].map(() => npm(['start', '--', '--once']).passed()));
-  assert.deepEqual(outputs.join('').match(/^(installing|compiling)/gm), ['compiling']);
+  assert.deepEqual(outputs.join('').match(/^(installing|building|compiling)/gm), ['building']);
   const tools = ['@bufbuild/buf', '@foundry-rs/anvil', 'oxlint', 'solc', 'vitest'];
-  assert.deepEqual([...tools.map((name) => `node_modules/${name}`), 'build/native', 'dist/bench'].filter(has), []);
+  assert.deepEqual([...tools.map((name) => `node_modules/${name}`), 'build/native', 'dist/src/bin'].filter(has), []);
 });
 
 void test('the SDK can be packed then', async () => {
@@ -86,6 +86,6 @@ void test('paths start where the user stands, and `npm test` leaves the running 
 });
 
 void test('after that, a start sets nothing up, and the clone is unchanged', async () => {
-  assert.doesNotMatch(await npm(['start', '--', '--help']).passed(), /^(installing|compiling)/m);
+  assert.doesNotMatch(await npm(['start', '--', '--help']).passed(), /^(installing|building|compiling)/m);
   assert.equal(execFileSync('git', ['status', '--porcelain'], { cwd: clone, encoding: 'utf8' }), '');
 });

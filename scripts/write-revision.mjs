@@ -1,6 +1,6 @@
-// Writes the commit that dist/ was built from beside the code that reports it. Without git the revision is unknown.
+// Writes the commit of this checkout where the programs read it. Without git the revision is unknown.
 import { spawnSync } from 'node:child_process';
-import { rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -16,6 +16,7 @@ export function revision() {
 export function writeRevision() {
   const file = join(root, 'dist/src/app/revision');
   const commit = revision();
+  mkdirSync(dirname(file), { recursive: true });
   if (commit === null) rmSync(file, { force: true });
   else writeFileSync(file, commit);
 }

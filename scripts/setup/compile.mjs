@@ -8,7 +8,7 @@ import { writeRevision } from '../write-revision.mjs';
 import { compiledFiles, fingerprint, removeOrphans } from './outputs.mjs';
 import { exclusively, step } from './step.mjs';
 
-const SETTINGS = ['tsconfig.json', 'tsconfig.build.json', 'tsconfig.start.json', 'package.json', 'package-lock.json'];
+const SETTINGS = ['tsconfig.json', 'tsconfig.build.json', 'package.json', 'package-lock.json'];
 const CLIENT_SOURCES = [
   ...['src', 'build.mjs', 'package.json', 'tsconfig.json'].map((name) => `sdk/typescript/${name}`),
   ...SETTINGS,
@@ -19,7 +19,7 @@ const COMPILED_FOLDERS = ['src', 'gen', 'sdk/typescript/src', 'bench', 'fuzz'];
 const CLIENT_OUTPUTS = ['sdk/typescript/dist/esm', 'sdk/typescript/dist/cjs'];
 
 /** Each is written after a whole compilation, with the time of its start: a file that was changed meanwhile is newer. */
-const [RUNNABLE, CHECKED, WHOLE_SDK] = ['dist/runnable', 'dist/compiled', 'dist/sdk-compiled'];
+const [PAGE_AND_CLIENT, CHECKED, WHOLE_SDK] = ['dist/page-and-client', 'dist/compiled', 'dist/sdk-compiled'];
 
 /** What one compilation leaves for the next. No package or image takes anything from this folder. */
 const RECORDS = join(root, 'build/incremental');
@@ -27,22 +27,22 @@ const BUILD_INFO = join(RECORDS, 'dist.tsbuildinfo');
 
 const TSC = 'node_modules/typescript/bin/tsc';
 
-/** Compiles what `npm start` runs: the services, the verifier page and the SDK's client. No types are checked. */
-export const compileServices = () =>
+/** `npm start` runs the sources. It builds only what others load: the verifier page and the SDK's client. */
+export const buildPageAndClient = () =>
   compileIfChanged(
     () => {
       // `dstack build-agent` must not take a bundle of older sources.
       rmSync(join(root, 'dist/agent-container'), { recursive: true, force: true });
-      return runWithPageAndClient([[TSC, '-p', 'tsconfig.start.json']]);
+      return runWithPageAndClient('building the verifier page and the SDK', []);
     },
     SOURCES,
-    [RUNNABLE],
-    [RUNNABLE, CHECKED],
+    [PAGE_AND_CLIENT],
+    [PAGE_AND_CLIENT, CHECKED],
   );
 
-/** The same with checked types, declarations, bundles, benchmarks and fuzzers. It needs tools/test. */
+/** Also compiles the sources with checked types, and makes the bundles. It needs tools/test. */
 export const compileAll = () =>
-  compileIfChanged(checkAndBundle, [...SOURCES, 'bench', 'fuzz', 'scripts'], [RUNNABLE, CHECKED]);
+  compileIfChanged(checkAndBundle, [...SOURCES, 'bench', 'fuzz', 'scripts'], [PAGE_AND_CLIENT, CHECKED]);
 
 /** Makes the next `compileAll` compare the compiled files with its record, and make the bundles again. */
 export const distrustCompiled = () => rmSync(join(root, CHECKED), { force: true });
@@ -63,7 +63,7 @@ async function checkAndBundle() {
   // In a short compilation, threads and the garbage collector would take a third of the CPU.
   if (dist.isUnchanged) tsc.push('--singleThreaded');
   const env = dist.isUnchanged ? { GOGC: 'off', GOMEMLIMIT: '1GiB' } : {};
-  await runWithPageAndClient([tsc, ['scripts/bundle-commands.mjs'], ['scripts/bundle-agent.mjs']], env);
+  await runWithPageAndClient('compiling', [tsc, ['scripts/bundle-commands.mjs'], ['scripts/bundle-agent.mjs']], env);
   // These read the compiler's files, and the second also what the first writes.
   for (const script of ['scripts/inline-jsonc-parser.mjs', 'scripts/package-files.mjs'])
     execFileSync(process.execPath, [script], { cwd: root, stdio: ['ignore', 2, 2] });
@@ -72,25 +72,26 @@ async function checkAndBundle() {
 
 async function buildWholeSdk() {
   const client = recordOf('client', CLIENT_SOURCES, CLIENT_OUTPUTS);
-  await run([['sdk/typescript/build.mjs']]);
+  await run('compiling', [['sdk/typescript/build.mjs']]);
   client.save();
 }
 
 /** @type {typeof run} */
-async function runWithPageAndClient(scripts, env) {
+async function runWithPageAndClient(title, scripts, env) {
   const client = recordOf('client', CLIENT_SOURCES, CLIENT_OUTPUTS);
   const clientScripts = client.isUnchanged ? [] : [['sdk/typescript/build.mjs', '--client']];
-  await run([...scripts, ['scripts/build-page.mjs'], ...clientScripts], env);
+  await run(title, [...scripts, ['scripts/build-page.mjs'], ...clientScripts], env);
   client.save();
 }
 
 /**
+ * @param {string} title
  * @param {readonly (readonly string[])[]} scripts arguments of Node
  * @param {Readonly<Record<string, string>>} [env]
  */
-function run(scripts, env) {
+function run(title, scripts, env) {
   return step(
-    'compiling',
+    title,
     scripts.map((args) => [process.execPath, ...args]),
     env,
   );

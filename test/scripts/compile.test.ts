@@ -24,7 +24,6 @@ const COPIED = [
   'package.json',
   'package-lock.json',
   'tsconfig.build.json',
-  'tsconfig.start.json',
   'sdk/typescript/package.json',
   'sdk/typescript/tsconfig.json',
 ];
@@ -49,7 +48,7 @@ function write(path: string, text: string): void {
   writeFileSync(at(path), text);
 }
 
-function compile(name: 'compileAll' | 'compileServices' = 'compileAll') {
+function compile(name: 'compileAll' | 'buildPageAndClient' = 'compileAll') {
   const program = `import { ${name} } from './scripts/setup/compile.mjs'; await ${name}();`;
   const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', program], {
     cwd: checkout,
@@ -90,7 +89,12 @@ it('leaves nothing of a renamed source, and no build information, in dist', () =
   renameSync(at('src/apart/other.ts'), at('src/moved.ts'));
   expect(compile()).toEqual(SUCCESS);
   const compiled = ['moved', 'user', 'value'].flatMap((name) => [`src/${name}.d.ts`, `src/${name}.js`]);
-  expect(readdirSync(at('dist'), { recursive: true }).sort()).toEqual(['compiled', 'runnable', 'src', ...compiled]);
+  expect(readdirSync(at('dist'), { recursive: true }).sort()).toEqual([
+    'compiled',
+    'page-and-client',
+    'src',
+    ...compiled,
+  ]);
 });
 
 it.each([
@@ -106,11 +110,12 @@ it.each([
   expect(read('dist/src/apart/other.js')).toContain('other = 1');
 });
 
-it('takes back an edit that only `npm start` had compiled', () => {
+it('compiles no source for `npm start`, and leaves no bundle of older sources in use', () => {
+  write('dist/agent-container/recipe.json', '{}');
   write('src/value.ts', 'export const value = 2;');
-  expect(compile('compileServices')).toEqual(SUCCESS);
-  expect(read('dist/src/value.js')).toContain('value = 2');
-  write('src/value.ts', 'export const value = 1;');
-  expect(compile()).toEqual(SUCCESS);
+  expect(compile('buildPageAndClient')).toEqual({ status: 0, stderr: 'building the verifier page and the SDK …\n' });
   expect(read('dist/src/value.js')).toContain('value = 1');
+  expect(readdirSync(at('dist')).sort()).toEqual(['page-and-client', 'src']);
+  expect(compile()).toEqual(SUCCESS);
+  expect(read('dist/src/value.js')).toContain('value = 2');
 });

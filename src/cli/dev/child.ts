@@ -1,14 +1,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { STARTED_BY_DEV } from '../../lib/crypto/secp256k1-choice.ts';
+import { programPath } from '../../lib/files/program-path.ts';
 import { quickLaunch } from './quick-loading.ts';
 
-const at = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
-/** The running program: beside this file in a bundle, or among the compiled files. Sources run directly take the bundle. */
-export const DSTACK =
-  ['dstack.js', '../../bin/dstack.js'].map(at).find(existsSync) ?? at('../../../dist/commands/dstack.js');
+export const DSTACK = programPath(import.meta.url, '../../bin/dstack.js');
 
 /**
  * Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL.

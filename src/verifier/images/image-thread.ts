@@ -2,7 +2,7 @@ import { Worker } from 'node:worker_threads';
 import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.ts';
 import { ImageUnavailable } from '../../lib/errors/policy-error.ts';
 import { proxyVariables } from '../../http/client/environment.ts';
-import { workerPath } from '../worker-path.ts';
+import { programPath } from '../../lib/files/program-path.ts';
 import type { ImageJob, MeasuredImage } from './fetch-image.ts';
 import { WrongFiles } from './wrong-files.ts';
 
@@ -27,7 +27,7 @@ const STOPPING = 'the service stops';
 export async function measureOnThread(job: ImageJob, timeoutMs: number, closing: AbortSignal): Promise<MeasuredImage> {
   if (closing.aborted) throw unavailable(job, STOPPING);
   const env = proxyVariables(process.env);
-  const entry = workerPath(import.meta.url, 'image-worker.js');
+  const entry = programPath(import.meta.url, 'image-worker.js');
   const worker = new Worker(entry, { workerData: job, resourceLimits: RESOURCE_LIMITS, execArgv: [], env });
   const end = (): void => void worker.terminate();
   const timer = setTimeout(end, timeoutMs);

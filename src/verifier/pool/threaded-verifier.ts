@@ -9,7 +9,7 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts
 import { FairLanes } from '../../lib/async/fair-lanes.ts';
 import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.ts';
 import { ServiceError } from '../../lib/errors/service-error.ts';
-import { workerPath } from '../worker-path.ts';
+import { programPath } from '../../lib/files/program-path.ts';
 import { ThreadResponder } from './thread-responder.ts';
 import { type Job, VerificationThread } from './thread.ts';
 import { TickQueue } from '../../lib/async/tick-queue.ts';
@@ -63,7 +63,7 @@ export interface ThreadedVerifier extends AttestationVerifier {
 export function createThreadedVerifier(
   options: AttestationVerifierOptions,
   limits: ThreadLimits = DEFAULT_THREAD_LIMITS,
-  entry: string | URL = workerPath(import.meta.url, 'worker.js'),
+  entry: string | URL = programPath(import.meta.url, 'worker.js'),
 ): ThreadedVerifier {
   return new VerificationPool(options, limits, entry);
 }

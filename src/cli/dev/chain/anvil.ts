@@ -1,6 +1,9 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { packageFolder } from '../../../lib/files/build-version.ts';
 import { type DstackProcess, supervise } from '../child.ts';
 
 export const DEVELOPMENT_CHAIN_ID = 31_337;
@@ -22,15 +25,11 @@ export function foundryProgram(name: 'anvil' | 'cast'): string {
   }
 }
 
-/** The end of this module's path, as a bundle or as a compiled file. */
-const IN_DIST = /\/dist\/(commands\/[^/]+|src\/cli\/dev\/chain\/anvil)\.js$/;
-/** Only a clone has this script. */
-const INSTALLER = new URL(import.meta.url.replace(IN_DIST, '/scripts/setup/packages.mjs'));
-
 /** A clone gets Foundry when it first needs it. The installed package downloads nothing. */
 async function installInClone(): Promise<void> {
-  if (!IN_DIST.test(import.meta.url) || !existsSync(INSTALLER)) return;
-  const { installPackages } = (await import(INSTALLER.href)) as { installPackages(tools: string[]): Promise<void> };
+  const installer = pathToFileURL(join(packageFolder(), 'scripts/setup/packages.mjs'));
+  if (!existsSync(installer)) return;
+  const { installPackages } = (await import(installer.href)) as { installPackages(tools: string[]): Promise<void> };
   await installPackages(['evm']);
 }
 
