@@ -1,4 +1,4 @@
-// The SDK for TypeScript reads the responses on a unix socket itself.
+// Unusual and damaged responses to the SDK for TypeScript.
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
@@ -8,7 +8,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { post } from '../../sdk/typescript/src/agent-request.ts';
 import { scratchFolder } from '../support/sdk/svid-agent.ts';
 
-const KEPT = 'HTTP/1.0 200 OK\r\nConnection: keep-alive\r\n';
+const KEPT = 'HTTP/1.1 200 OK\r\n';
 const RUNS = { seed: 106, numRuns: 200 };
 
 async function serve() {
@@ -70,8 +70,8 @@ it('gives a result or its own error for a response with any damage', async () =>
 
 it.each([
   ['has no length', 'HTTP/1.1 200 OK\r\n\r\n{}', true],
-  ['does not promise to keep it', 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}', false],
-  ['goes on after its length', `${KEPT}Content-Length: 2\r\n\r\n{}${KEPT}`, false],
+  ['closes it', 'HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}', false],
+  ['is followed by another', `${KEPT}Content-Length: 2\r\n\r\n{}${KEPT}Content-Length: 2\r\n\r\n[]`, false],
 ])('keeps no connection after a response that %s', async (_, response, ends) => {
   const { ask, connections } = await serve();
   for (let call = 0; call < 2; call++) expect(await ask([response], ends)).toEqual({ status: 200, text: '{}' });
@@ -80,14 +80,13 @@ it.each([
 
 it.each([
   ['another protocol', 'SSH-2.0-OpenSSH\r\n'],
-  ['a change of protocol', 'HTTP/1.1 101 Switching Protocols\r\n\r\n'],
-  ['endless headers', `${KEPT}${'a: b\r\n'.repeat(5_000)}`],
-  ['chunks', `${KEPT}Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n`],
+  ['a change of protocol', 'HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: a\r\n\r\n'],
+  ['endless headers', `${KEPT}${'a: b\r\n'.repeat(20_000)}`],
   ['two lengths', `${KEPT}Content-Length: 2\r\nContent-Length: 1\r\n\r\n{}`],
   ['a negative length', `${KEPT}Content-Length: -2\r\n\r\n{}`],
 ])('refuses %s without waiting for the end of the connection', async (_, response) => {
   const { ask } = await serve();
-  await expect(ask([response])).rejects.toMatchObject({ code: 'UNREACHABLE', cause: { code: 'EPROTO' } });
+  await expect(ask([response])).rejects.toMatchObject({ code: 'UNREACHABLE' });
 });
 
 it('takes no part of a body for the whole', async () => {

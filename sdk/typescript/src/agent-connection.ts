@@ -1,10 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { agentAddress, isAwaited, isInVolume, USE_SOCKET } from './agent-address.ts';
-import { codeOf, type HttpAnswer, post, timedOut } from './agent-request.ts';
+import { type AgentRequest, codeOf, type HttpAnswer, post, timedOut } from './agent-request.ts';
 import { Answer } from './answer.ts';
 import { CallQueue } from './call-queue.ts';
 import { DstackError } from './dstack-error.ts';
-import type { AgentRequest } from './exchange.ts';
 import { checkTimeout, readOptions } from './options.ts';
 
 export interface ClientOptions {
