@@ -2,6 +2,7 @@
 // heading of it. A packed page or a message must also lead to a file of the npm package. Addresses in the web are not asked.
 import { existsSync, globSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
+import { packedFiles } from './packed-files.ts';
 import { root as checkout } from './setup.mjs';
 
 const root = process.argv[2] ?? checkout;
@@ -35,18 +36,12 @@ function anchorsOf(path) {
   return anchors.get(path);
 }
 
-/** npm adds the first three by itself. */
-const packedFiles = [
-  'README.md',
-  'LICENSE',
-  'package.json',
-  ...(readFileSync(join(root, '.npmignore'), 'utf8').match(/(?<=^!\/).+/gm) ?? []),
-];
+const packed = await packedFiles(root);
 
 /** A folder is packed if one of its files is. */
 function isPacked(path) {
   const name = relative(root, path);
-  return packedFiles.some((file) => file === name || file.startsWith(`${name}/`));
+  return packed.some((file) => file === name || file.startsWith(`${name}/`));
 }
 
 /** True if `index` is in a line of a comment, or behind the `//` of one. */

@@ -1,5 +1,5 @@
 // @ts-check
-// Before the package in the working directory is packed. npm packs every file whose name resembles README or LICENSE,
+// Before the TypeScript SDK is packed, in its folder. npm packs every file whose name resembles README or LICENSE,
 // such as an editor's README.md.bak, whatever the package's list of files says.
 import { readdirSync } from 'node:fs';
 

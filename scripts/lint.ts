@@ -14,7 +14,6 @@ const CHECKS: Readonly<Record<string, string>> = {
   unused: 'knip --production --no-progress --no-config-hints --no-tag-hints',
   size: 'node scripts/check-file-size.mjs',
   tests: 'node scripts/check-test-layout.mjs',
-  packed: 'node scripts/packed-sources.ts',
   citations: 'node scripts/check-citations.mjs',
   links: 'node scripts/check-links.mjs',
   versions: 'node scripts/check-versions.ts',

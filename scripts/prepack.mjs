@@ -7,7 +7,7 @@ import { root, run } from './setup.mjs';
 import { distrustCompiled } from './setup/compile.mjs';
 import { installPackages } from './setup/packages.mjs';
 
-run(process.execPath, ['scripts/check-unlisted.mjs']);
+run(process.execPath, ['scripts/check-untracked.ts']);
 await installPackages(['test']);
 // Nothing is packed that an earlier build, or an edit of its files, has left.
 distrustCompiled();

@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
 import { isSampled, sampleOf } from '../test/support/sample.ts';
-import { addStrayFiles, TRIED_FOLDERS } from '../test/support/stray-files.ts';
+import { addIgnoredFiles, addStrayFiles } from '../test/support/stray-files.ts';
 
 const NOBODY = 65_534;
 const MOST_MEGABYTES = 60;
@@ -151,18 +151,20 @@ if (isSampled('a tarball of the installed folder', 4))
   });
 
 if (isSampled('packing a used clone', 4))
-  void test('a clone packs the same files after the quick start, among stray files and without git', () => {
+  void test("a clone packs the same files after the quick start and among stray files, but none of a user's own", () => {
     const listOf = (file: string): string[] => sh('clone', `tar -tzf ${file} | cut -d/ -f2- | sort`).split('\n');
     const fresh = listOf(tarball);
     const start = 'npm start -- --compose docker-compose.yaml --kms-port 0 --agent-port 0';
     const steps = 'dstack init; dstack env seal example.env; dstack run --sealed-env .sealed-env -- true';
     sh('clone/examples/hello', `${start} -- sh -ec '${steps}'; ls expect.json app-compose.json .sealed-env`);
-    addStrayFiles(join(home, 'clone'), [...TRIED_FOLDERS, 'sdk/typescript/dist/esm']);
+    addIgnoredFiles(join(home, 'clone'));
+    addStrayFiles(join(home, 'clone'), ['sdk/typescript/dist/esm']);
     if ('uid' in user) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, join(home, 'clone')]);
-    sh('clone', 'echo "// tried" >> dist/src/client/index.js; rm -rf .git; mkdir ~/again');
+    sh('clone', 'echo "// tried" >> dist/src/client/index.js; mkdir ~/again; touch examples/hello/app.key');
+    const refusal = sh('clone', '! npm pack --silent --pack-destination ~/again 2>&1');
+    assert.deepEqual(refusal.match(/(?<=^ {2}).+/gm), ['examples/hello/app.key']);
 
-    sh('clone', 'npm pack --silent --pack-destination ~/again');
-    // Only git knows the commit.
-    assert.deepEqual([...listOf('~/again/*.tgz'), 'dist/src/app/revision'].toSorted(), fresh.toSorted());
+    sh('clone', 'rm examples/hello/app.key; npm pack --silent --pack-destination ~/again');
+    assert.deepEqual(listOf('~/again/*.tgz'), fresh);
     assert.doesNotMatch(sh('clone', 'tar -xzOf ~/again/*.tgz package/dist/src/client/index.js'), /tried/);
   });

@@ -2,7 +2,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.ts';
-import { copyPackedSources, packedFiles, root } from '../support/packed-package.ts';
+import { packedFiles } from '../../scripts/packed-files.ts';
+import { copyPackedSources, root } from '../support/packed-package.ts';
 import { follow } from '../support/page.ts';
 import { sparePort } from '../../src/cli/dev/free-port.ts';
 

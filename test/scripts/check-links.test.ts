@@ -7,7 +7,7 @@ import { scratch } from '../support/native/addon.ts';
 it('lets a packed page and a message lead only to packed files', async () => {
   const folder = await scratch();
   const files = {
-    '.npmignore': '*\n!/docs/guides/a.md\n',
+    'package.json': JSON.stringify({ name: 'a', version: '1.0.0', files: ['/docs', '!/docs/design/**'] }),
     'CONTRIBUTING.md': '[a](docs/design/b.md)',
     'README.md': '[a](docs/guides/a.md) [guides](docs/guides/)\n[b](docs/design/b.md)\n[design](docs/design)',
     'docs/design/b.md': '[c](../../CONTRIBUTING.md)',

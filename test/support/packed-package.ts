@@ -1,26 +1,27 @@
 import { execFile } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import { cp, mkdir, rename, symlink } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { addStrayFiles, TRIED_FOLDERS } from './stray-files.ts';
+import { isBuilt } from '../../scripts/packed-files.ts';
+import { addIgnoredFiles } from './stray-files.ts';
 
 const run = promisify(execFile);
-const BUILT = /^\/(dist\b|prebuilds\/|sdk\/typescript\/dist\/)/;
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
 interface Manifest {
   readonly version: string;
+  readonly files: readonly string[];
   readonly dependencies: Readonly<Record<string, string>>;
 }
 
 type AddBinaries = (prebuilds: string) => Promise<unknown>;
 
-const { version, dependencies } = createRequire(import.meta.url)('../../package.json') as Manifest;
+const { version, files, dependencies } = createRequire(import.meta.url)('../../package.json') as Manifest;
 
 /**
  * Packs the package as `npm publish` would and installs it, with links to its dependencies, in `folder/node_modules`.
@@ -49,23 +50,15 @@ async function pack(folder: string, addBinaries?: AddBinaries): Promise<string> 
   const stage = join(folder, 'stage');
   await copyPackedSources(stage);
   await cp(join(root, 'dist'), join(stage, 'dist'), { recursive: true });
-  addStrayFiles(stage, TRIED_FOLDERS);
+  addIgnoredFiles(stage);
   await addBinaries?.(join(stage, 'prebuilds'));
   await run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], { cwd: stage, maxBuffer: 1 << 24 });
   return join(folder, `dstack-node-${version}.tgz`);
 }
 
-/** Copies the source files that the package has. The copy has no git, and no scripts to run before packing. */
+/** Copies the sources that the package's patterns match. The copy has no git, and no scripts to run before packing. */
 export async function copyPackedSources(copy: string): Promise<void> {
-  const listed = readFileSync(join(root, '.npmignore'), 'utf8').match(/(?<=^!).+/gm) ?? [];
-  const sources = listed.filter((file) => !BUILT.test(file));
-  for (const name of ['.npmignore', 'package.json', 'README.md', 'LICENSE', ...sources])
+  const patterns = files.filter((pattern) => pattern.startsWith('/') && !isBuilt(pattern)).map((path) => `.${path}`);
+  for (const name of ['package.json', 'README.md', 'LICENSE', ...globSync(patterns, { cwd: root })])
     await cp(join(root, name), join(copy, name), { recursive: true });
-}
-
-/** The paths that `npm pack` takes from a folder, without building anything. */
-export async function packedFiles(cwd: string): Promise<string[]> {
-  const { stdout } = await run('npm', ['pack', '--dry-run', '--ignore-scripts', '--json'], { cwd, maxBuffer: 1 << 24 });
-  const [packed] = Object.values(JSON.parse(stdout) as Record<string, { files: { path: string }[] }>);
-  return packed?.files.map(({ path }) => path).toSorted() ?? [];
 }
