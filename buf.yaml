@@ -24,8 +24,6 @@ breaking:
     - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
     - FIELD_NO_DELETE_UNLESS_NAME_RESERVED
   except:
-    # 0.1.0 had no go_package. Its Go users pass import paths of their own, which override this option.
-    - FILE_SAME_GO_PACKAGE
     # A field may go with its step in the changelog, if its number and its name are reserved.
     - FIELD_NO_DELETE
   ignore_only:

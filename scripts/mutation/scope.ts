@@ -161,9 +161,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
     tests: ['test/{verifier,cli}/collateral/revocations.test.ts'],
   },
   'safe settings': {
-    sources: [
-      'src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config,removed-settings,trusted-hardware}.ts',
-    ],
+    sources: ['src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config,trusted-hardware}.ts'],
     tests: ['test/app/safe-settings.test.ts'],
   },
 };

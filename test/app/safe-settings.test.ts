@@ -34,14 +34,14 @@ const kmsWith = (core: object, environment = {}) =>
 
 describe('the KMS', () => {
   it.each<[object, string]>([
-    [{ profile: 'strict-4' }, 'core.profile: this setting no longer exists'],
-    [{ accept: [] }, 'core.accept: this setting no longer exists'],
-    [{ handover: 'policy' }, 'write "insecure-always"'],
-    [{ gcp_tdx_key_release: true }, 'list in core.gcp_projects'],
-    [{ audit: { directory: '' } }, 'set core.audit.insecure_no_disk'],
-    [{ auth_api: { chain: { insecure_allow_http: true } } }, 'core.auth_api.insecure_allow_http in its place'],
+    [{ profile: 'strict-4' }, 'core: Unrecognized key: "profile"'],
+    [{ accept: [] }, 'core: Unrecognized key: "accept"'],
+    [{ handover: 'policy' }, 'core.handover: must be one of window, insecure-always, off'],
+    [{ gcp_tdx_key_release: true }, 'Unrecognized key: "gcp_tdx_key_release"'],
+    [{ audit: { directory: '' } }, 'core.audit.directory: must be a path'],
+    [{ auth_api: { chain: { insecure_allow_http: true } } }, 'Unrecognized key: "insecure_allow_http"'],
     [{ enforce_self_authorization: false }, 'core.insecure_skip_self_authorization'],
-    [{ auth_api: { type: 'dev', dev: { insecure_allow_vendor_roots: true } } }, 'insecure_allow_vendor_roots: this'],
+    [{ auth_api: { type: 'dev', dev: { insecure_allow_vendor_roots: true } } }, '"insecure_allow_vendor_roots"'],
     [{ auth_api: {} }, 'core.auth_api: names no policy'],
     [{ auth_api: { type: 'webhook' } }, 'core.auth_api.webhook.url: is missing'],
     [{ auth_api: { ...SAFE.auth_api, file: { path: 'p' } } }, 'has webhook and file'],
@@ -146,8 +146,8 @@ describe('the agent', () => {
   const ALLOWED = { ...OPEN, insecure_allow_network: true };
 
   it.each<[object, string]>([
-    [core({ profile: 'strict-2' }), 'default.core.profile: this setting no longer exists'],
-    [core({ accept: [] }), 'default.core.accept: this setting no longer exists'],
+    [core({ profile: 'strict-2' }), 'default.core: Unrecognized key: "profile"'],
+    [core({ accept: [] }), 'default.core: Unrecognized key: "accept"'],
     [{ internal: OPEN }, 'internal.address: lets the network'],
     [{ 'internal-v0': { address: 'vsock:3', port: 1 } }, 'internal-v0.address: lets the network'],
     [socket(['metrics', 'identity'], OPEN), 'sockets.0.address: lets the network'],

@@ -24,7 +24,7 @@ import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-add
 import { amdKdsUrlOrBlank, replacesRoots, rootCaTable } from '../../verifier/config/root-ca-config.ts';
 import { simulatorOf, simulatorTable } from './simulator-config.ts';
 import { socketsList } from './sockets-config.ts';
-import { ignored, refuseRemoved, type RemovedSetting } from '../../lib/config/unsupported.ts';
+import { ignored } from '../../lib/config/unsupported.ts';
 import { camelCased, hexTextOrBlank, pathValue, textValue } from '../../lib/config/values.ts';
 import { checkPccsPins } from '../../verifier/config/pccs-url.ts';
 
@@ -212,11 +212,6 @@ const schema = z.strictObject({
   identity: agentIdentityTable.prefault({}),
 });
 
-const REMOVED_SETTINGS: readonly RemovedSetting[] = [
-  { key: 'default.core.profile', step: 'remove it: every default is the safe one' },
-  { key: 'default.core.accept', step: 'remove it, and the agent names each setting that you then need' },
-];
-
 /** A contradiction between settings; null when there is none. */
 function problemOf(core: z.infer<typeof coreSchema>): string | null {
   if (replacesRoots(core.root_ca) && !core.insecure_allow_external_trust_anchors)
@@ -261,7 +256,6 @@ export const DEFAULT_CONFIG_FILES = [
  * @throws ConfigError CONFIG_INVALID naming every offending key
  */
 export function parseAgentConfig(value: unknown, source: string) {
-  refuseRemoved(value, REMOVED_SETTINGS, source);
   const parsed = parseConfig(checkedSchema, value, source);
   const { workers: _workers, max_blocking: _blocking, temp_dir: _temp, limits: _limits, ...settings } = parsed.default;
   return camelCased({

@@ -19,8 +19,7 @@ import { onboardOf, onboardTable } from './onboard-config.ts';
 import { gcpProjectList } from './platform-values.ts';
 import { kmsAttestationTable, snpProblems } from './sev-snp-rules.ts';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.ts';
-import { REMOVED_KMS_SETTINGS } from './removed-settings.ts';
-import { ignored, refuseRemoved } from '../../lib/config/unsupported.ts';
+import { ignored } from '../../lib/config/unsupported.ts';
 import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.ts';
 import { isChainHash, readExpectedRoot } from './expected-root.ts';
 import { kmsIdentityTable } from '../../daemon/config/identity-config.ts';
@@ -96,7 +95,10 @@ const core = z.strictObject({
   /** Serve applications although the policy does not allow this KMS. A backup still needs the policy's consent. */
   insecure_skip_self_authorization: z.boolean().default(false),
   /** Only `true` is accepted, which always holds without `insecure_skip_self_authorization`. */
-  enforce_self_authorization: z.literal(true).optional(),
+  enforce_self_authorization: z
+    .boolean()
+    .refine((value) => value, 'cannot be false: remove it, or write core.insecure_skip_self_authorization = true')
+    .optional(),
   /** Embed the KMS's evidence in its server certificate. `false` needs simulated roots. */
   attest_rpc_cert: z.boolean().default(true),
   /** Release keys to SEV-SNP machines. */
@@ -254,7 +256,6 @@ export function readKmsSettings(value: unknown, source: string, environment: Env
 type Environment = Readonly<Record<string, string | undefined>>;
 
 function configOf(value: unknown, folded: FoldedListeners, source: string, environment: Environment) {
-  refuseRemoved(folded.value, REMOVED_KMS_SETTINGS, source);
   const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
   const admin = adminOf(raw.admin, raw.cert_dir, environment);
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);

@@ -98,7 +98,7 @@ function comparableForm(config: KmsConfig): object {
   const { authApi, attestation, backup } = config;
   return {
     ...config,
-    // As dstack-node 0.7 has them, where no list means every project unless the gate is closed.
+    // Running replicas and stored backups have these two in their digests (spec/replicas.md section 1).
     gcpProjects: config.gcpProjects.length === 0 ? null : config.gcpProjects,
     gcpTdxKeyRelease: config.gcpProjects.length > 0,
     backup: backup ?? { threshold: null, holders: null },

@@ -14,7 +14,7 @@ export const REPORT_DATA_TAG = {
   site: 'dstack-site-v1',
 } as const;
 
-/** A verifier begins its challenge with these bytes. An agent of dstack-node 0.7 then answers under the tag of challenges too. */
+/** A verifier begins its challenge with these bytes. */
 export const CHALLENGE_MARK: Uint8Array = new TextEncoder().encode('dstack/1');
 
 /**

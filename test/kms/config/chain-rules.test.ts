@@ -65,10 +65,6 @@ it.each(['https://a.example:8443', 'https://A.example./other', 'http://a.example
   },
 );
 
-it('names the new place of insecure_allow_http', () => {
-  expect(refusal({ rpc_urls: [A, B, C], insecure_allow_http: true })).toContain('core.auth_api.insecure_allow_http');
-});
-
 it("a command takes one provider of its user's choice, but none over plain HTTP", () => {
   const config = (url: string) => configOfOptions({ rpcUrl: [url], contract: `0x${'ab'.repeat(20)}`, chainId: 1 }, {});
   expect(config(A.url)).toMatchObject({ quorum: 1 });

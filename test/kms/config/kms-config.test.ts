@@ -293,7 +293,7 @@ describe('KMS configuration', () => {
     invalid({ core: { aws_nitro_tpm_key_release: 'yes' } }, 'core.aws_nitro_tpm_key_release');
     invalid({ core: { auth_api: { type: 'file' } } }, 'core.auth_api.file.path');
     invalid({ core: { auth_api: { type: 'none' } } }, 'core.auth_api.type');
-    invalid({ core: { auth_api: { file: { path: 'p', grace_period: 600 } } } }, 'core.auth_api.file.grace_period');
+    invalid({ core: { auth_api: { file: { path: 'p', grace_period: 600 } } } }, 'Unrecognized key: "grace_period"');
     invalid({ core: { evidence: { source: 'development' } } }, 'core.evidence.seed_file');
     invalid({ rpc: { tls: { mutual: { mandatory: true } } } }, 'rpc.tls.mutual.mandatory');
     invalid({ rpc: { port: 65536 } }, 'rpc.port');
@@ -302,8 +302,6 @@ describe('KMS configuration', () => {
 
 it.each([
   [{ gcp_projects: ['my-project'] }, 'not its id or name'],
-  [{ gcp_tdx_key_release: false }, 'no longer exists, so remove it, and list in core.gcp_projects'],
-  [{ audit: { directory: '' } }, 'set core.audit.insecure_no_disk = true'],
   [{ audit: { directory: '/log', insecure_no_disk: true } }, 'contradicts core.audit.directory'],
   [{ appraisal: { measurements: { device_id: [SHARED_ENCLAVE_DEVICE_ID] } } }, 'which every Nitro Enclave has'],
 ])('refuses %j', (core, reason) => {
