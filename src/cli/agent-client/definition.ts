@@ -16,7 +16,10 @@ const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 nobody 
 // Commands that ask the guest agent of this machine.
 
 export function keyCommand(): Command {
-  const get = agentCommand('get', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
+  const get = agentCommand(
+    'get',
+    'ask the guest agent for a key of this application, and print its 32 bytes to a file or pipe, hex to a terminal',
+  )
     .argument('<name>', 'the same name gives the same key, until keys are rotated')
     .option('--hex', 'print hex to a file or pipe too, as $(…) needs it', false)
     .option('--allow-empty-name', 'accept "" as a name', false)

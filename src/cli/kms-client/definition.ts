@@ -32,7 +32,10 @@ export function getKeysCommand(): Command {
 }
 
 export function getKeyCommand(): Command {
-  return clientCommand('get-key', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
+  return clientCommand(
+    'get-key',
+    'ask a KMS directly for a key of this application, and print its 32 bytes to a file or pipe, hex to a terminal',
+  )
     .argument('<name>', 'the same name gives the same key, until keys are rotated')
     .option('--json', 'print it as JSON', false)
     .action(async (name: string, options: KmsOptions & { readonly json: boolean }) => {
