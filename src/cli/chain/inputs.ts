@@ -6,6 +6,7 @@ import type { ChainConfig } from '../../kms/config/chain-config.ts';
 import { sourceOf } from '../../lib/config/config-files.ts';
 import { valueAt } from '../../lib/config/merge.ts';
 import { readKmsConfig, readKmsSettings } from '../../kms/config/kms-config.ts';
+import { refuseRelatedCas } from '../related-cas.ts';
 import { hex, readHex } from '../../lib/encoding/hex.ts';
 import { readJson } from '../../lib/encoding/json.ts';
 import { isJsonObject } from '../../lib/encoding/json-fields.ts';
@@ -64,8 +65,9 @@ export async function readInputs(
     const document = readKmsConfig(file);
     const isFleet = valueAt(document.value, 'settings') !== undefined;
     const fleet = isFleet ? (await import('../shared/fleet-file/fleet-file.ts')).readFleetFile(file) : null;
+    const source = sourceOf(document);
     const { authApi, certDir, keyringDir, audit } =
-      fleet?.config ?? readKmsSettings(document.value, sourceOf(document), environment);
+      fleet?.config ?? refuseRelatedCas(readKmsSettings(document.value, source, environment), source);
     if (authApi.type !== 'chain') throw new Error(`${file}: core.auth_api.type is "${authApi.type}", not "chain"`);
     if (fleet !== null) {
       const copies = globSync('audit/*', { cwd: fleet.directory }).map((copy) => join(fleet.directory, copy));

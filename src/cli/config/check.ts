@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import type { Environment } from '../../http/client/environment.ts';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.ts';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.ts';
+import { refuseRelatedCas } from '../related-cas.ts';
 import { kmsConfigErrors } from '../../app/config-errors.ts';
 import { otlpSettings } from '../../daemon/config/otlp-settings.ts';
 import { weakChoicesLines } from '../../daemon/config/weak-choices.ts';
@@ -63,7 +64,8 @@ function notTried(service: ServiceName, option: string): string {
 
 async function checkKms(file: string | null, environment: Environment): Promise<readonly [ConfigDocument, Rehearsal]> {
   const document = readKmsConfig(file);
-  const config = parseKmsConfig(document.value, sourceOf(document), environment);
+  const source = sourceOf(document);
+  const config = refuseRelatedCas(parseKmsConfig(document.value, source, environment), source);
   const keys = await tryKeyDirectory(config, file);
   // A file may be checked on another machine. A folder that is here, but closed to this user, is no sign of that.
   const isHere = await stat(keys.tried).then(

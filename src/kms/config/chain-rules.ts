@@ -1,7 +1,7 @@
 // A chain's providers beyond loopback must meet these rules, so that no single party decides (spec/chain.md section 3.1).
 import { isLoopbackUrl } from '../../lib/encoding/loopback.ts';
 import { type ChainConfig, isOpenToOthers } from './chain-config.ts';
-import { sharedCa } from './shared-ca.ts';
+import { type OwnerOf, sharedCa } from './shared-ca.ts';
 import { diagnosed } from '../../lib/errors/diagnostic.ts';
 
 /** The settings of `core.auth_api` that waive a rule each. */
@@ -28,18 +28,23 @@ function httpProblem(remote: readonly string[]): string | null {
   return `anybody on the path can forge the answers of ${originsOf(plain)}. Use https, or set core.auth_api.insecure_allow_http`;
 }
 
+const CA_WAIVER = 'or set core.auth_api.insecure_allow_public_cas';
+
 function caProblem(chain: ChainConfig, remote: readonly string[]): string | null {
-  const waiver = 'or set core.auth_api.insecure_allow_public_cas';
   const unpinned = remote.filter((url) => !isOpenToOthers(url) && !chain.providerCas.has(url));
   if (unpinned.length > 0)
     return diagnosed(
-      `any public CA can vouch for ${originsOf(unpinned)}. Give each entry a ca, ${waiver}`,
+      `any public CA can vouch for ${originsOf(unpinned)}. Give each entry a ca, ${CA_WAIVER}`,
       'CHAIN_CA_NOT_PINNED',
     );
+  return sharedCaProblem(chain);
+}
+
+export function sharedCaProblem(chain: ChainConfig, ownerOf?: OwnerOf): string | null {
   // A quorum of one has one CA whatever it pins. That is the weak choice of `countProblem`.
-  const sharing = chain.quorum === 1 ? null : sharedCa(chain);
+  const sharing = chain.quorum === 1 ? null : sharedCa(chain, ownerOf);
   if (sharing === null) return null;
-  return `one CA can vouch for ${sharing.join(', ')}, which are a quorum. Choose providers whose CAs belong to different organisations, ${waiver}`;
+  return `one CA can vouch for ${sharing.join(', ')}, which are a quorum. Choose providers whose CAs belong to different organisations, ${CA_WAIVER}`;
 }
 
 /** A quorum is a majority, so one that leaves a provider spare has at least two. */

@@ -3,16 +3,8 @@ import { X509Certificate } from 'node:crypto';
 import { isLoopbackUrl } from '../../lib/encoding/loopback.ts';
 import type { ChainConfig } from './chain-config.ts';
 
-const LEGAL_FORM = /\b(the|inc|llc|ltd|limited|corp|corporation|co|gmbh|ag|nv|sa)\b/g;
-
-/** Names under which one organisation holds roots, or has had its own signed. */
-const RELATED: readonly RegExp[] = [
-  /^(internetsecurityresearchgroup|isrg|letsencrypt)$/,
-  /^(googletrustservices|globalsign)$/,
-  /^(amazon|starfieldtechnologies|godaddycom|godaddygroup)$/,
-  /^(sectigo|comodoca|usertrustnetwork|zerossl)$/,
-  /^(digicert|quovadis|baltimore)$/,
-];
+/** Maps the organisation (`O`) in a certificate to a text that is equal for all organisations of one owner. */
+export type OwnerOf = (organisation: string) => string;
 
 /** Certificates that have a mark in common count as one CA. */
 interface Authority {
@@ -22,19 +14,22 @@ interface Authority {
 }
 
 /** The origins of a quorum, or more, that pin one CA; null where no CA has that many. */
-export function sharedCa({ providerCas, quorum }: ChainConfig): readonly string[] | null {
+export function sharedCa(
+  { providerCas, quorum }: ChainConfig,
+  ownerOf: OwnerOf = (name) => name,
+): readonly string[] | null {
   let authorities: readonly Authority[] = [];
   for (const [text, pems] of providerCas) {
     const url = new URL(text);
     if (isLoopbackUrl(url)) continue;
-    for (const pem of pems) authorities = including(authorities, new X509Certificate(pem), url.origin);
+    for (const pem of pems)
+      authorities = including(authorities, marksOf(new X509Certificate(pem), ownerOf), url.origin);
   }
   const shared = authorities.find(({ origins }) => origins.size >= quorum);
   return shared === undefined ? null : [...shared.origins];
 }
 
-function including(known: readonly Authority[], certificate: X509Certificate, origin: string): readonly Authority[] {
-  const marks = marksOf(certificate);
+function including(known: readonly Authority[], marks: readonly string[], origin: string): readonly Authority[] {
   const same = known.filter((other) => marks.some((mark) => other.marks.has(mark)));
   const merged = {
     marks: new Set([...marks, ...same.flatMap((other) => [...other.marks])]),
@@ -44,14 +39,10 @@ function including(known: readonly Authority[], certificate: X509Certificate, or
 }
 
 /** The issuer counts too: what it has signed can vouch for every endpoint that pins it. */
-function marksOf({ publicKey, subject = '', issuer = '' }: X509Certificate): readonly string[] {
-  const organisations = [...`${subject}\n${issuer}`.matchAll(/^O=(.+)$/gm)].map(([, name = '']) => {
-    const plain = name
-      .toLowerCase()
-      .replaceAll(LEGAL_FORM, '')
-      .replaceAll(/[^\p{L}\p{N}]/gu, '');
-    return `organisation ${RELATED.find((names) => names.test(plain))?.source ?? plain}`;
-  });
+function marksOf({ publicKey, subject = '', issuer = '' }: X509Certificate, ownerOf: OwnerOf): readonly string[] {
+  const organisations = [...`${subject}\n${issuer}`.matchAll(/^O=(.+)$/gm)].map(
+    ([, name = '']) => `organisation ${ownerOf(name)}`,
+  );
   const key = publicKey.export({ type: 'spki', format: 'der' }).toString('base64');
   return [`key ${key}`, `name ${subject}`, `name ${issuer}`, ...organisations];
 }

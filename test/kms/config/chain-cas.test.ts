@@ -74,9 +74,9 @@ describe('one CA can vouch for a quorum', () => {
     ['two roots of Google', [X1, R1, R4], 'bc'],
     ['a spare that another endpoint pins', [X1 + R1, R4, AMAZON], 'ab'],
     [
-      'two names of one organisation',
+      'two organisations of one owner',
       [publicRoot('Starfield Services Root Certificate Authority - G2'), X1, AMAZON],
-      'ac',
+      '',
     ],
     ['one key under two names', [pem(A), pem(B), pem(authority('renamed', { key: A.key }))], 'ac'],
     ['a root and its intermediate', [pem(A), below('R1'), pem(C)], 'ab'],

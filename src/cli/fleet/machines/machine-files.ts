@@ -3,6 +3,7 @@ import { stringify as toToml } from 'smol-toml';
 import { stringify as toYaml } from 'yaml';
 import { readConfiguredText } from '../../../lib/config/load-file.ts';
 import { parseKmsConfig } from '../../../kms/config/kms-config.ts';
+import { refuseRelatedCas } from '../../related-cas.ts';
 import { isProcessorProvider } from '../../shared/fleet-file/fleet-schema.ts';
 import { FormatError } from '../../../lib/errors/format-error.ts';
 import { readDockerCompose } from '../../shared/compose/docker-compose.ts';
@@ -90,7 +91,8 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
     simulator: fleet.isSimulated ? fleet.directory : null,
   };
   // This only checks the settings, while their paths are still those of the workstation.
-  parseKmsConfig(machineSettings(fleet.settings, place), 'its kms.toml');
+  const source = 'its kms.toml';
+  refuseRelatedCas(parseKmsConfig(machineSettings(fleet.settings, place), source), source);
   const files: Record<string, string> = {};
   const settingsWithGuestPaths = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
     files[String(COPIED_FILES[key])] = readCopied(path);

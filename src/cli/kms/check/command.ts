@@ -3,6 +3,7 @@ import type { CheckName } from '../../../kms/health/readiness.ts';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.ts';
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.ts';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.ts';
+import { refuseRelatedCas } from '../../related-cas.ts';
 import { kmsConfigErrors } from '../../../app/config-errors.ts';
 import { unwritableFolders } from '../../../kms/config/unwritable-folders.ts';
 import { weakChoicesLines } from '../../../daemon/config/weak-choices.ts';
@@ -138,7 +139,8 @@ function read(
 ): { readonly config: KmsConfig; readonly document: ConfigDocument } {
   try {
     const document = readKmsConfig(file);
-    return { config: parseKmsConfig(document.value, sourceOf(document), environment), document };
+    const source = sourceOf(document);
+    return { config: refuseRelatedCas(parseKmsConfig(document.value, source, environment), source), document };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
     throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', error.message);

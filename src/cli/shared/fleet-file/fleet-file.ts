@@ -2,6 +2,7 @@
 // means made by hand, or described, which means that the commands write its files from fleet.toml.
 import { kmsConfigErrors } from '../../../app/config-errors.ts';
 import { type KmsConfig, parseKmsConfig } from '../../../kms/config/kms-config.ts';
+import { refuseRelatedCas } from '../../related-cas.ts';
 import { isDatabaseUrl } from '../../../policy-service/database/database-url.ts';
 import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.ts';
 import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.ts';
@@ -105,7 +106,8 @@ function readSettings(
   settings: Settings,
   isRunning: boolean,
 ): Pick<FleetFile, 'config' | 'unfitForNewMachines'> {
-  const read = (document: unknown): KmsConfig => parseTable(source, 'settings', () => parseKmsConfig(document, ''));
+  const read = (document: unknown): KmsConfig =>
+    parseTable(source, 'settings', () => refuseRelatedCas(parseKmsConfig(document, ''), ''));
   try {
     return { config: read(settings), unfitForNewMachines: null };
   } catch (error) {
