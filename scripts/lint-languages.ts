@@ -9,7 +9,7 @@ const UNTYPED = [
   'bin/{dstack,dstack-guest-agent,start}.mjs',
   'scripts/{bench,container,image,native-compile,openapi,package-files,reached-files,setup,start}.mjs',
   'scripts/{build-native,build-page,bundle-services,bundle-verifier,install-native,prebuild-native}.mjs',
-  'scripts/{check-citations,check-file-size,check-links,check-test-layout,fuzz,fuzz-native}.mjs',
+  'scripts/{check-citations,check-links,check-test-layout,fuzz,fuzz-native}.mjs',
   'scripts/{test-interop,third-party-licenses,threads,write-revision}.mjs',
   'scripts/openapi/{document,examples,plain-urls,schemas}.mjs',
   'scripts/precompiled/{compile,start}.cjs',

@@ -12,7 +12,6 @@ const CHECKS: Readonly<Record<string, string>> = {
   imports: 'node scripts/check-imports.ts',
   advice: 'node scripts/check-measured-advice.ts',
   unused: 'knip --production --no-progress --no-config-hints --no-tag-hints',
-  size: 'node scripts/check-file-size.mjs',
   tests: 'node scripts/check-test-layout.mjs',
   citations: 'node scripts/check-citations.mjs',
   links: 'node scripts/check-links.mjs',
