@@ -20,6 +20,8 @@ const input = {
   language: 'Solidity',
   sources: Object.fromEntries(sources),
   settings: {
+    // `dstack dev --chain` uses the user's own anvil, which may lack the compiler's default, the newest fork.
+    evmVersion: 'cancun',
     optimizer: { enabled: true, runs: 1 },
     outputSelection: { '*': Object.fromEntries(NAMES.map((name) => [name, ['evm.bytecode.object']])) },
   },
