@@ -24,6 +24,7 @@ const { values, positionals } = parseArgs({
     sizing: { type: 'boolean', default: false, description: 'instead: rate, delay and memory at two loads' },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and gRPC-Web beside a bare Connect server' },
+    crowd: { type: 'boolean', default: false, description: 'instead: a GetKey beside 128 callers of GetTlsKey' },
     handshake: { type: 'boolean', default: false, description: 'only: a new KMS connection beside a bare mTLS server' },
     memory: {
       type: 'boolean',
@@ -57,7 +58,8 @@ const { values, positionals } = parseArgs({
     },
     against: {
       type: 'string',
-      description: 'another built checkout: for the part policy, --traffic, --overload, --dead-address and --lean',
+      description:
+        'another built checkout: for the part policy, --traffic, --overload, --crowd, --dead-address and --lean',
     },
     'quote-storm': {
       type: 'boolean',
@@ -157,6 +159,7 @@ else if (values.overload)
   await (await import('./sizing/overload.ts')).benchOverload(await newWorkspace(), values.against ?? null, seconds);
 else if (values['dead-address'])
   await (await import('./dead-address.ts')).benchDeadAddress(await newWorkspace(), values.against ?? null, seconds);
+else if (values.crowd) await (await import('./rpc/crowd.ts')).benchCrowd(directory, values.against);
 else if (values.policy) await (await import('./policy.ts')).benchPolicy(directory);
 else if (values.soak) await (await import('./soak/soak.ts')).benchSoak(await newWorkspace(), seconds);
 else if (values.quoting) await (await import('./quoting/quoting.ts')).benchQuoting(await newWorkspace(), seconds);

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Writes openapi/: what each listener speaks on its prpc paths and plain URLs, from the proto files and the rows in
+// Writes openapi/: what each listener speaks on its prpc paths and plain URLs, from the proto files and the services in
 // the handlers. Also writes the catalogue of the listeners' hints. Run it after a build.
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,7 @@ import { ADMIN_MOUNTS, KMS_MOUNTS } from '../dist/src/kms/handlers/mounts.js';
 import { ONBOARD_MOUNTS, onboardService } from '../dist/src/onboard/handlers/onboard.js';
 import { logsUrl } from '../dist/src/guest-agent/handlers/logs-url.js';
 import { metricsUrl } from '../dist/src/http/rest/metrics-url.js';
-import { together, urls } from '../dist/src/http/rpcs.js';
+import { together, urls } from '../dist/src/http/served.js';
 import { tappdService } from '../dist/src/guest-agent/handlers/tappd.js';
 import { workerService } from '../dist/src/guest-agent/handlers/worker.js';
 import { workerV1Service } from '../dist/src/guest-agent/handlers/worker-v1.js';
@@ -27,7 +27,7 @@ import { openapiDocument } from './openapi/document.mjs';
 import { hintsCatalogue } from './openapi/hints.mjs';
 import { root } from './setup.mjs';
 
-/** The rows are only read, never called. */
+/** The handlers are never called. */
 const NOTHING = { info: { siteName: '' } };
 
 const LISTENERS = {

@@ -28,7 +28,7 @@ const NO_TOKEN = { 401: { description: 'The token is missing or wrong.' } };
 
 /**
  * @param token describes the bearer token that a setting can demand; `isGate` if every path needs it then
- * @param served what the rows of the services give (`Served`)
+ * @param served what the services give (`Served`)
  * @param mounts where they are mounted (`PrpcMount`)
  * @param comments registry of the proto files with their comments
  */
@@ -67,7 +67,7 @@ export function openapiDocument({ title, description, served, mounts, token }, c
 function prpcPaths({ mount, service, absent = [], removed = {}, statuses = {} }, served, taken, schemas, comments) {
   const prefix = mount === '/' ? '' : mount;
   const paths = {};
-  for (const { method, options } of served.bindings) {
+  for (const { method, rules } of served.bindings) {
     if (method.parent.typeName !== service.typeName) continue;
     if (absent.includes(method.name) || method.name in removed) continue;
     const path = `${prefix}/${method.name}`;
@@ -80,17 +80,17 @@ function prpcPaths({ mount, service, absent = [], removed = {}, statuses = {} },
       ...(comment === summary ? {} : { description: comment }),
       tags: [service.typeName],
       ...(served.access.get(procedure).kind === 'attested' ? { security: [{ attestation: [] }] } : {}),
-      responses: responses(method, options, statuses, schemas),
+      responses: responses(method, rules, statuses, schemas),
     };
     const fields = prpcFields(method.input);
     const post = {
       operationId: id,
       ...common,
-      ...body(method.input, fields, EXAMPLES[procedure], schemas, options.exact),
+      ...body(method.input, fields, EXAMPLES[procedure], schemas, rules.exact),
     };
     const get = { operationId: `${id}.get`, ...common, ...parameters(method.input, fields, schemas) };
     const hasGet =
-      options.postOnly !== true && options.exact !== true && taken[path]?.get === undefined && fields.every(isScalar);
+      !rules.postOnly && !rules.exact && taken[path]?.get === undefined && fields.every(isScalar);
     paths[path] = { ...taken[path], ...(hasGet ? { get } : {}), post };
   }
   return paths;
@@ -118,10 +118,10 @@ function parameters(input, fields, schemas) {
   return { parameters: fields.map(one) };
 }
 
-function responses({ output }, { rawBody }, statuses, schemas) {
+function responses({ output }, { rawField }, statuses, schemas) {
   const isEmpty = output.typeName === 'google.protobuf.Empty';
   const json = { schema: isEmpty ? { type: 'null' } : schemas.refer(output, false) };
-  const raw = rawBody === undefined ? {} : { 'application/octet-stream': {} };
+  const raw = rawField === '' ? {} : { 'application/octet-stream': {} };
   const error = {
     description: 'Refused or failed.',
     content: { 'application/json': { schema: { $ref: '#/components/schemas/Error' } } },

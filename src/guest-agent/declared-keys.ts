@@ -6,10 +6,10 @@ import { ServiceError } from '../lib/errors/service-error.ts';
 type Names = readonly string[] | undefined;
 
 /**
- * Hands on `key` if the application may use `name`. It is synchronous for such a name.
+ * Hands on `key` if the application may use `name`.
  * @throws ServiceError KEY_NOT_FOUND, RESOURCE_EXHAUSTED; as the question to the KMS
  */
-export type IfDeclared = <Key>(name: string, key: Key | Promise<Key>) => Key | Promise<Key>;
+export type IfDeclared = <Key>(name: string, key: Key) => Promise<Key>;
 
 /** Milliseconds between questions to the KMS, each of which costs a quote and an audit record. */
 const ASK_MS = 5_000;
@@ -30,18 +30,16 @@ export function createIfDeclared(atBoot: Names, askKms: () => Promise<Names>): I
   // A failure is kept as long as an answer, so that a caller who retries cannot flood the KMS.
   const asked = new Recent(() => Promise.allSettled([askKms()]), { maxAgeMs: ASK_MS });
   let waiting = 0;
-  return (name, key) =>
-    allows(name)
-      ? key
-      : Promise.resolve(key).then(async (made) => {
-          if (waiting >= MAX_WAITING)
-            throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls for undeclared key names wait for the KMS');
-          waiting++;
-          const [answer] = await asked.get().finally(() => waiting--);
-          if (answer.status === 'rejected') throw answer.reason;
-          names = names && answer.value && new Set([...names, ...answer.value]);
-          if (allows(name)) return made;
-          const cause = new KmsClientError('KMS_REFUSED', UNDECLARED, { kmsCode: 'KEY_NOT_FOUND' });
-          throw new ServiceError('KEY_NOT_FOUND', 'no key of that name exists for the application', { cause });
-        });
+  return async (name, key) => {
+    if (allows(name)) return key;
+    if (waiting >= MAX_WAITING)
+      throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls for undeclared key names wait for the KMS');
+    waiting++;
+    const [answer] = await asked.get().finally(() => waiting--);
+    if (answer.status === 'rejected') throw answer.reason;
+    names = names && answer.value && new Set([...names, ...answer.value]);
+    if (allows(name)) return key;
+    const cause = new KmsClientError('KMS_REFUSED', UNDECLARED, { kmsCode: 'KEY_NOT_FOUND' });
+    throw new ServiceError('KEY_NOT_FOUND', 'no key of that name exists for the application', { cause });
+  };
 }

@@ -5,7 +5,7 @@ import type { IfDeclared } from './declared-keys.ts';
 type KeyMethod = 'GuestAgent.GetKey' | 'DstackGuest.GetKey' | 'Tappd.DeriveKey' | 'Tappd.DeriveK256Key';
 
 /** As `IfDeclared`, for a call of `method`. */
-export type GiveKey = <Key>(method: KeyMethod, name: string, key: Key | Promise<Key>) => Key | Promise<Key>;
+export type GiveKey = <Key>(method: KeyMethod, name: string, key: Key) => Promise<Key>;
 
 const SHARED =
   'a call got the key of the empty name, which all calls without a name share: unless that is meant, move what it protects to a named key';
@@ -25,11 +25,9 @@ export function loggingEmptyNames(ifDeclared: IfDeclared, log: Pick<Log, 'warn'>
       // A log that cannot be written must not cost the key.
     }
   };
-  return (method, name, key) => {
-    const given = ifDeclared(name, key);
-    if (name !== '') return given;
-    if (given instanceof Promise) return given.then((made) => (note(method), made));
-    note(method);
+  return async (method, name, key) => {
+    const given = await ifDeclared(name, key);
+    if (name === '') note(method);
     return given;
   };
 }

@@ -84,21 +84,18 @@ export function createKeysOfEpochs(boot: EpochKeys, fromKms: KeysOfEpochs | null
 }
 
 export interface EpochDomainKeys {
-  /** Synchronous for a request that names no epoch, if the keys file named them. */
-  getKey(request: DomainKeyRequest): DomainKey | Promise<DomainKey>;
+  getKey(request: DomainKeyRequest): Promise<DomainKey>;
 }
 
 /** GetKey of the v1 API for any pair of epochs. */
 export function createEpochDomainKeys(boot: EpochKeys, keysOf: KeysOfEpochs): EpochDomainKeys {
   const deriverOf = perObject(createDomainKeyDeriver);
   return {
-    getKey(request) {
+    async getKey(request) {
       const { rootEpoch, appEpoch } = request;
       if (rootEpoch === null && appEpoch === null && !boot.epochSearch) return deriverOf(boot).getKey(request);
-      return orBootEpochs(boot, rootEpoch, appEpoch).then(async (epochs) => ({
-        ...deriverOf(await keysOf(epochs)).getKey({ ...request, rootEpoch: null, appEpoch: null }),
-        ...epochs,
-      }));
+      const epochs = await orBootEpochs(boot, rootEpoch, appEpoch);
+      return { ...deriverOf(await keysOf(epochs)).getKey({ ...request, rootEpoch: null, appEpoch: null }), ...epochs };
     },
   };
 }
@@ -111,7 +108,7 @@ export interface EpochPathKeys {
   getKey(
     request: KeyRequest,
     wanted: { readonly [Name in keyof EpochPair]?: number | undefined } & { readonly withEpochs?: boolean | undefined },
-  ): PathKey | Promise<PathKey>;
+  ): Promise<PathKey>;
 }
 
 export type PathKey = AppKey & Partial<EpochPair>;
@@ -120,16 +117,14 @@ export type PathKey = AppKey & Partial<EpochPair>;
 export function createEpochPathKeys(boot: EpochKeys, keysOf: KeysOfEpochs): EpochPathKeys {
   const deriverOf = perObject((keys: EpochKeys) => createKeyDeriver(keys));
   return {
-    getKey(request, { rootEpoch, appEpoch, withEpochs = false }) {
-      if (rootEpoch !== undefined || appEpoch !== undefined)
-        return orBootEpochs(boot, rootEpoch, appEpoch).then(async (epochs) => ({
-          ...deriverOf(await keysOf(epochs)).getKey(request),
-          ...epochs,
-        }));
+    async getKey(request, { rootEpoch, appEpoch, withEpochs = false }) {
+      if (rootEpoch !== undefined || appEpoch !== undefined) {
+        const wanted = await orBootEpochs(boot, rootEpoch, appEpoch);
+        return { ...deriverOf(await keysOf(wanted)).getKey(request), ...wanted };
+      }
       const key = deriverOf(boot).getKey(request);
-      const named = (epochs: EpochPair | null): PathKey =>
-        epochs !== null && (withEpochs || epochs.rootEpoch + epochs.appEpoch > 0) ? { ...key, ...epochs } : key;
-      return boot.epochSearch?.soFar().then(named) ?? named(stated(boot));
+      const epochs = boot.epochSearch ? await boot.epochSearch.soFar() : stated(boot);
+      return epochs !== null && (withEpochs || epochs.rootEpoch + epochs.appEpoch > 0) ? { ...key, ...epochs } : key;
     },
   };
 }

@@ -1,4 +1,5 @@
-import type { Door } from './method.ts';
+/** The protocol of a call. It never decides who may call. */
+export type Door = 'connect' | 'grpc' | 'grpc-web' | 'prpc' | 'plain';
 
 /** One finished call. Written for every door, refusals included; holds no payload and no secret. */
 export interface AuditRecord {

@@ -12,6 +12,7 @@ export class BodyClaim {
   readonly attested: boolean;
   #arrived = 0;
   #held = 0;
+  #isReleased = false;
 
   constructor(shares: Shares, peer: string, attested: boolean) {
     this.#shares = shares;
@@ -29,8 +30,9 @@ export class BodyClaim {
     return this.#arrived > LARGE;
   }
 
-  /** Returns false when the budget has no room for `bytes` more; what was claimed before is kept. */
+  /** Returns false after `release`, or when the budget has no room for `bytes` more; what was claimed before is kept. */
   add(bytes: number): boolean {
+    if (this.#isReleased) return false;
     this.#arrived += bytes;
     const more = Math.max(LEAST_CLAIM, this.#arrived) - this.#held;
     if (more <= 0) return true;
@@ -41,6 +43,7 @@ export class BodyClaim {
 
   /** Returns all claimed bytes to the budget. Further calls do nothing. */
   release(): void {
+    this.#isReleased = true;
     if (this.#held > 0) this.#shares.giveBack(this.#peer, this.attested, this.#held);
     this.#held = 0;
   }

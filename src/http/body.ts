@@ -1,7 +1,7 @@
 import type { Shares } from './caller/shares.ts';
 import { ByteWriter } from '../lib/encoding/byte-writer.ts';
 import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.ts';
-import { BodyClaim } from './body-claim.ts';
+import type { BodyClaim } from './body-claim.ts';
 import type { Call } from './call.ts';
 import type { HttpRequest } from './connection.ts';
 import { Http2Request } from './http2-messages.ts';
@@ -25,62 +25,48 @@ export interface BodyLimits {
 }
 
 /**
- * Reads the body of a request. Exactly one of `done` and `fail` is called: `done` at once when there is no body, `fail`
- * as soon as a limit is passed or the client breaks off. What arrives after a failure is discarded, so that a client
- * that sends before it reads still gets its answer. The bytes read count against the budget until the call is settled.
- *
- * `fail` gets INVALID_ARGUMENT (too large, broken off), RESOURCE_EXHAUSTED (budget) or DEADLINE_EXCEEDED.
+ * Reads the body of a request. It rejects as soon as a limit is passed or the client breaks off. What arrives later is
+ * discarded, so that a client that sends before it reads still gets its answer. The bytes read count against the budget
+ * until the call is settled.
+ * @throws ServiceError INVALID_ARGUMENT (too large, broken off), RESOURCE_EXHAUSTED (budget) or DEADLINE_EXCEEDED
  */
-export function readBody(
+export async function readBody(
   request: HttpRequest,
   call: Call,
   size: number,
   limits: BodyLimits,
-  done: (body: Uint8Array) => void,
-  fail: (error: ServiceError) => void,
-): void {
-  if (!hasBody(request)) {
-    done(NO_BODY);
-    return;
-  }
+): Promise<Uint8Array> {
+  if (!hasBody(request)) return NO_BODY;
   // No later event reports a client that left before anybody read, e.g. while its evidence was verified.
-  if (request.destroyed) {
-    fail(brokenOff());
-    return;
-  }
+  if (request.destroyed) throw brokenOff();
   if (Number(request.headers['content-length'] ?? 0) > size) {
     request.resume();
-    fail(new PayloadTooLargeError());
-    return;
+    throw new PayloadTooLargeError();
   }
-  const claim = new BodyClaim(limits.shares, call.connection.peerKey, call.attested);
-  call.claim = claim;
-  const arrived = (body: Uint8Array): void => {
-    if (claim.isLarge) awaitTurn(call, claim, limits, () => done(body), fail);
-    else done(body);
-  };
-  collect(request, claim, size, limits.arrivalMs, arrived, fail);
+  const claim = call.claimBody(limits.shares);
+  const body = await new Promise<Uint8Array>((done, fail) =>
+    collect(request, claim, size, limits.arrivalMs, done, fail),
+  );
+  if (claim.isLarge) await awaitTurn(call, claim, limits);
+  return body;
 }
 
-/** Calls either `work` or `fail`. A call that is over by its turn costs no work, so a flood ends with its clients. */
-export function awaitTurn(
-  call: Call,
-  claim: BodyClaim,
-  limits: BodyLimits,
-  work: () => void,
-  fail: (error: ServiceError) => void,
-): void {
-  // Emptied at the deadline, because the queue would keep the body in memory.
-  const waiting = [{ call, work, fail }];
+/** Rejects for a call that is over by its turn, so a flood ends with its clients. */
+export function awaitTurn(call: Call, claim: BodyClaim, limits: BodyLimits): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  // Emptied at the deadline, because the queue would keep the request in memory.
+  const waiting = [call];
   const timer = setTimeout(() => {
-    waiting.pop()?.fail(new ServiceError('DEADLINE_EXCEEDED', 'too many large requests wait to be decoded'));
+    waiting.pop();
+    reject(new ServiceError('DEADLINE_EXCEEDED', 'too many large requests wait to be decoded'));
   }, limits.turnMs).unref();
   limits.inTurn(claim, () => {
     clearTimeout(timer);
     const next = waiting.pop();
-    if (next?.call.settled || next?.call.response.destroyed) next.fail(brokenOff());
-    else next?.work();
+    if (next?.settled || next?.response.destroyed) reject(brokenOff());
+    else resolve();
   });
+  return promise;
 }
 
 function hasBody(request: HttpRequest): boolean {

@@ -37,10 +37,10 @@ export interface Connection {
    */
   dismiss?(): void;
   /**
-   * The caller. Identified at the first request, and again when the result is no longer current; synchronous in
-   * between. Never rejects: refused evidence is part of the Caller.
+   * The caller. Identified at the first request, and again when the result is no longer current.
+   * Never rejects: refused evidence is part of the Caller.
    */
-  caller(): Caller | Promise<Caller>;
+  caller(): Promise<Caller>;
 }
 
 /** Answers one request. Must not throw: every failure becomes a response. */

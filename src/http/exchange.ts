@@ -18,5 +18,12 @@ export function headerValue(request: HttpRequest, name: string): string | null {
   return value === undefined ? null : value.join(', ');
 }
 
+/** @throws TypeError for a header that HTTP/2 allows and `Headers` does not */
+export function webHeaders(request: HttpRequest): Headers {
+  const headers = new Headers();
+  for (const name in request.headers) if (!name.startsWith(':')) headers.set(name, headerValue(request, name) ?? '');
+  return headers;
+}
+
 /** A protocol of the listener. It answers the request, or returns false and does nothing when that is another's. */
 export type ProtocolHandler = (exchange: Exchange) => boolean;

@@ -1,16 +1,16 @@
 import type { DescService } from '@bufbuild/protobuf';
 import type { Caller } from './caller/caller.ts';
 import type { WatchShares } from './caller/shares.ts';
+import type { WorkQueue } from '../lib/async/work-queue.ts';
 import type { ServiceCode } from '../lib/errors/service-error.ts';
 import type { AccessTable } from './access.ts';
 import type { Audit } from './audit-record.ts';
 import type { BrowserRules } from './browser-door.ts';
-import type { MethodBinding } from './method.ts';
+import type { MethodBinding, StreamBinding } from './method.ts';
 import type { OpenapiDocument } from './rest/openapi-url.ts';
 import type { WireError } from './error-map.ts';
 import type { PlainRoute } from './rest/plain-route.ts';
 import type { ScopeRules } from './scope-gate.ts';
-import type { StreamBinding } from './server-stream.ts';
 
 export type StatusByCause = (error: unknown, wire: WireError) => number;
 
@@ -52,7 +52,10 @@ export type ListenerName = OpenapiDocument | 'limited' | 'read-only' | 'health';
 
 /** Everything one listener serves: all doors over one pipeline. */
 export interface HandlerOptions {
-  /** Which listener this is, for the hints to requests that reach no method (default: no hints). */
+  /**
+   * Which listener this is, for the hints to requests that reach no method (default: no hints). Only `admin`, whose callers
+   * are authenticated before they get here, serves methods with ACCESS_ADMINISTRATOR.
+   */
   readonly listener?: ListenerName;
   readonly bindings: readonly MethodBinding[];
   /** Long-lived server streams. As many as `concurrentCalls` may be open, beside those calls. */
@@ -66,6 +69,8 @@ export interface HandlerOptions {
   readonly appIdOf?: (caller: Caller) => string | null;
   readonly limits?: Partial<HandlerLimits>;
   readonly watchShares?: WatchShares;
+  /** For the methods whose rules set `expensive`. The listeners of a process share one (default: one of its own). */
+  readonly queue?: WorkQueue;
   /** Runs expensive work, such as decoding a large body, when it is the sender's turn (default: at once). */
   readonly inTurn?: (sender: string, work: () => void) => void;
   /** The same for attested callers, so that they wait behind no stranger (default: `inTurn`). */

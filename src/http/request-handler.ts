@@ -1,3 +1,4 @@
+import { workQueue } from '../lib/async/work-queue.ts';
 import { Shares } from './caller/shares.ts';
 import { type Access, type AccessTable, ANONYMOUS } from './access.ts';
 import type { BodyLimits } from './body.ts';
@@ -9,6 +10,8 @@ import type { Exchange, ProtocolHandler } from './exchange.ts';
 import { DEFAULT_HANDLER_LIMITS, type HandlerLimits, type HandlerOptions } from './handler-options.ts';
 import { sendNotFound } from './hints/not-found.ts';
 import { RouteHints } from './hints/route-hints.ts';
+import { concurrencyLimit, deadline, queueing, tracing } from './interceptors.ts';
+import { procedureName } from './method.ts';
 import { Pipeline } from './pipeline.ts';
 import { plainHandler } from './rest/handler.ts';
 import { prpcHandler } from './prpc/handler.ts';
@@ -31,12 +34,18 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
   options.watchShares?.('body_bytes', bytes);
   options.watchShares?.('calls', calls);
   const responder = new Responder(options.headers ?? {}, new UnsentAnswers(bytes, limits.peerShare));
+  const expensive = options.bindings.filter(({ rules }) => rules.expensive).map(({ method }) => procedureName(method));
   const pipeline = new Pipeline({
     access: withOwnProcedures(options.access),
+    isAdmin: options.listener === 'admin',
+    interceptors: [
+      deadline(limits.callMs),
+      concurrencyLimit(calls),
+      queueing(new Set(expensive), options.queue ?? workQueue()),
+      tracing,
+    ],
     audit: options.audit,
     appIdOf: options.appIdOf ?? (() => null),
-    callMs: limits.callMs,
-    calls,
     showCauses: options.showCauses ?? false,
   });
   const { inTurn = (_, work) => work(), inAttestedTurn = inTurn } = options;

@@ -1,8 +1,8 @@
 import { type DescField, type DescMessage, type DescMethodUnary, isFieldSet, type Message } from '@bufbuild/protobuf';
+import type { MethodRules } from '../../gen/dstack/options/v1/options_pb.ts';
 import { hex } from '../lib/encoding/hex.ts';
 import { invalidArgument } from '../lib/errors/service-error.ts';
 import { checkExactQuery } from './exact-request.ts';
-import type { MethodOptions } from './method.ts';
 
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;
@@ -39,7 +39,7 @@ export const normalizedName = (name: string): string => name.replaceAll(/[\s_-]|
  * names, or evidence over nothing. Each check throws INVALID_ARGUMENT.
  */
 export class UnreadData {
-  /** See `MethodOptions`. */
+  /** See `MethodRules`. */
   readonly exact: boolean;
   readonly strict: boolean;
   readonly #method: DescMethodUnary;
@@ -48,8 +48,7 @@ export class UnreadData {
   readonly #givesEvidence: boolean;
   readonly #nameFields: readonly DescField[];
 
-  constructor(method: DescMethodUnary, options: MethodOptions<never>) {
-    const { mainFields = [], nameFields = [], retiredFields = [], exact = false, strict = false } = options;
+  constructor(method: DescMethodUnary, { mainFields, nameFields, retiredFields, exact, strict }: MethodRules) {
     const { input } = method;
     this.exact = exact;
     this.#method = method;

@@ -16,7 +16,7 @@ export function openFileStore(path: string, log: Log, now: () => number): Policy
   const timer = setInterval(() => file.check(), LOOK_MS).unref();
   return {
     refusal: 'the policy file is unreadable or has a mistake: see the log of the policy service',
-    current() {
+    async current() {
       const parts = file.read();
       return {
         read: () => parts,

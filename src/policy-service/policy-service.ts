@@ -6,7 +6,7 @@ import { listenTcp } from '../http/listen/tcp.ts';
 import { listenTls } from '../http/listen/tls.ts';
 import { createRequestHandler } from '../http/request-handler.ts';
 import { metricsUrl } from '../http/rest/metrics-url.ts';
-import { urls } from '../http/rpcs.ts';
+import { urls } from '../http/served.ts';
 import { certificatesIn, defaultCas, endingOf, pathOf } from '../kms/health/tls-chain.ts';
 import { type DatabaseAddress, isDatabaseUrl, readDatabaseUrl } from './database/database-url.ts';
 import { unusableFor } from '../kms/policy/kms-policy.ts';

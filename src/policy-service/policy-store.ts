@@ -14,7 +14,7 @@ export interface PolicyStore {
   /** The error of a 503. Anybody may call the service, so the cause stays in the log. */
   readonly refusal: string;
   /** The policy as it is after this call has begun. @throws PolicyError */
-  current(): PolicyReading | Promise<PolicyReading>;
+  current(): Promise<PolicyReading>;
   concerns(): Concern[];
   /** The last revision that this process has served, while the policy lacks it. */
   missedRevision(): Revision | null;

@@ -117,7 +117,7 @@ export function policyRoutes(store: PolicyStore, endings: () => readonly EndingC
 /** @param members of every response. An `answer` gives null for status 404. */
 function routeWith(store: PolicyStore, members: () => object) {
   const respond = ({ call }: PlainRequest, status: number, json: object): PlainResponse => {
-    const echo = { [REQUEST_ID.member]: call.header(REQUEST_ID.header) };
+    const echo = { [REQUEST_ID.member]: call.headers[REQUEST_ID.header] };
     const body = `${JSON.stringify({ ...json, ...members(), ...echo, ...FILE_CALLS })}\n`;
     return { status, contentType: 'application/json', body, headers: { 'Cache-Control': 'no-store' } };
   };
@@ -143,7 +143,7 @@ function routeWith(store: PolicyStore, members: () => object) {
 
 function revisionFor({ call }: PlainRequest, { revision, follows }: PolicyReading): object | undefined {
   if (revision.number === 0) return undefined;
-  const seen = readRevision(call.header(SEEN_HEADER));
+  const seen = readRevision(call.headers[SEEN_HEADER]);
   // Without `follows`, a KMS would accept any higher number.
   if (seen === null) return { ...revision, follows: null, told: false };
   return { ...revision, follows: follows(seen) ? seen.number : null };

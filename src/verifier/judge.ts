@@ -7,7 +7,7 @@ import { type Inspection, inspectEvidence, type InspectOptions } from '../attest
 import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.ts';
 import type { InputNames } from '../attestation/verdict/input-names.ts';
 import type { AnswerOptions, Engine } from '../attestation/verdict/request.ts';
-import type { Schedule } from '../lib/async/sender-turns.ts';
+import type { WorkQueue } from '../lib/async/work-queue.ts';
 import type { VerificationClock } from './collateral/verification-clock.ts';
 import { hasFiles } from './images/has-files.ts';
 import type { NamedImages } from './images/named-images.ts';
@@ -24,7 +24,7 @@ export interface Judge extends Engine {
   readonly references: Pick<ImageRules, 'known' | 'gcpFirmware'>;
   readonly images: NamedImages;
   /** Evidence is read and verified on the main thread, so senders take turns. */
-  readonly inTurn: Schedule;
+  readonly inTurn: WorkQueue;
   readonly time: VerificationClock;
 }
 

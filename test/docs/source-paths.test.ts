@@ -21,12 +21,14 @@ describe('source files that documents for readers of the code name', () => {
   });
 });
 
-it.each([
-  ['proto', 'proto/dstack/guestagent/v1/guest_agent.proto'],
-  ['ts', 'src/guest-agent/handlers/guest-agent.ts'],
-])('the %s of the call in ARCHITECTURE.md is that of %s', (language, path) => {
+it.each(
+  ['ARCHITECTURE.md', 'README.md'].flatMap((page) => [
+    ['proto', page, 'proto/dstack/guestagent/v1/guest_agent.proto'],
+    ['ts', page, 'src/guest-agent/handlers/guest-agent.ts'],
+  ]),
+)('the %s of the call in %s is that of %s', (language, page = '', path = '') => {
   const words = (file: string): string => readFileSync(`${root}${file}`, 'utf8').replaceAll(/\s+/g, ' ');
-  const [, shown = 'no such block'] = new RegExp(`\`{3}${language} (.+?) \`{3}`).exec(words('ARCHITECTURE.md')) ?? [];
+  const [, shown = 'no such block'] = new RegExp(`\`{3}${language} (.+?) \`{3}`).exec(words(page)) ?? [];
   expect(words(path)).toContain(shown);
 });
 

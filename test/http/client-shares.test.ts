@@ -17,7 +17,7 @@ const KIB = 1024;
 
 /** Ports of clients with evidence. */
 const attested = new Set<number>();
-const identify: CallerIdentification['identify'] = ({ peer }) => {
+const identify: CallerIdentification['identify'] = async ({ peer }) => {
   if (peer.kind !== 'tcp' || !attested.has(peer.port)) return unattested(peer);
   return Promise.resolve({ peer, evidence: { status: 'verified', verified: {} as VerifiedAttestation } });
 };

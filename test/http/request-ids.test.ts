@@ -5,9 +5,9 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
 import { listenTcp } from '../../src/http/listen/tcp.ts';
 import { createRequestHandler } from '../../src/http/request-handler.ts';
-import { Trace, traceHeaders, withTrace } from '../../src/lib/log/trace.ts';
-import { CallScheduler } from '../../src/lib/async/call-scheduler.ts';
-import { baseUrlOf, type Behaviour, fixture, get, KEY, raw } from '../support/http/fixture.ts';
+import { traceHeaders } from '../../src/lib/log/trace.ts';
+import { bindMethod } from '../../src/http/method.ts';
+import { baseUrlOf, type Behaviour, fixture, get, handlerOf, KEY, raw, RawClient } from '../support/http/fixture.ts';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';
 const spanId = 'b7ad6b7169203331';
@@ -64,11 +64,16 @@ describe('request ids and traceparent', () => {
   });
 
   it('stay with a call that waits for its turn', async () => {
-    let ms = 0;
-    const scheduler = new CallScheduler({ now: () => (ms += 10) });
-    const sent = [{}, { 'x-request-id': 'a' }, { 'x-request-id': 'b' }, {}];
-    const queue = async () => scheduler.run('large', traceHeaders, () => new AbortController().signal);
-    expect(await Promise.all(sent.map((headers) => withTrace(Trace.ofCall('a/B', headers), queue)))).toEqual(sent);
+    const seen: object[] = [];
+    const binding = bindMethod(KMS.method.getKey, () => ({ key: Buffer.of(seen.push(traceHeaders())) }), {
+      expensive: true,
+    });
+    const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler: handlerOf({ bindings: [binding] }) });
+    onTestFinished(() => listener.stop(0));
+    const ids = [[], ['x-request-id: a'], ['x-request-id: b'], []];
+    const client = new RawClient(listener).send(ids.map((id) => get('/prpc/GetKey?name=a', ...id)).join(''));
+    await client.answers(ids.length);
+    expect(seen).toEqual([{}, { 'x-request-id': 'a' }, { 'x-request-id': 'b' }, {}]);
   });
 
   it('are passed on by their own call, until it ends', async () => {

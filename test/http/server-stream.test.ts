@@ -7,7 +7,7 @@ import { loadConnectLibrary } from '../../src/http/connect/handler.ts';
 import type { HandlerOptions } from '../../src/http/handler-options.ts';
 import { listenTls } from '../../src/http/listen/tls.ts';
 import { createRequestHandler } from '../../src/http/request-handler.ts';
-import { bindStream } from '../../src/http/server-stream.ts';
+import { bindStream } from '../../src/http/method.ts';
 import { serverIdentity } from '../support/http/certificates.ts';
 import { baseUrlOf, fixture } from '../support/http/fixture.ts';
 
@@ -87,8 +87,8 @@ describe('health Watch', () => {
 
 describe('a registered stream', () => {
   const streams = [
-    bindStream(Health.method.watch, async function* (_, { headers }) {
-      yield { status: headers.has('x-status') ? Status.SERVICE_UNKNOWN : Status.UNKNOWN };
+    bindStream(Health.method.watch, async function* (_, { requestHeader }) {
+      yield { status: requestHeader.has('x-status') ? Status.SERVICE_UNKNOWN : Status.UNKNOWN };
       throw new Error('a private cause');
     }),
   ];

@@ -1,6 +1,9 @@
 // Our protos against the field numbers of the tested release.
 import { expect, it } from 'vitest';
-import { EPOCH_NUMBERS } from '../../src/guest-agent/handlers/key-name.ts';
+import { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.ts';
+import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
+import { Tappd } from '../../gen/dstack/guestagent/v1/tappd_pb.ts';
+import { upstreamNumbers } from '../../src/http/prpc/upstream-numbers.ts';
 import { todaysProtos } from '../support/released-protos.ts';
 import { fieldRows, SERVICES } from '../support/upstream/fields.ts';
 import { recording } from '../support/upstream/recordings.ts';
@@ -12,11 +15,11 @@ const RESERVED = /\.response\.attestation 5 bytes$/;
 
 /** Methods whose binary prpc translates numbers. replay.test.ts calls them. */
 const TRANSLATED: Readonly<Record<string, readonly (readonly [number, number])[]>> = {
-  'Tappd DeriveK256Key.request': EPOCH_NUMBERS.GuestAgent.request,
-  'GuestAgent GetKey.request': EPOCH_NUMBERS.GuestAgent.request,
-  'GuestAgent GetKey.response': EPOCH_NUMBERS.GuestAgent.response,
-  'DstackGuest GetKey.request': EPOCH_NUMBERS.DstackGuest.request,
-  'DstackGuest GetKey.response': EPOCH_NUMBERS.DstackGuest.response,
+  'Tappd DeriveK256Key.request': upstreamNumbers(Tappd.method.deriveK256Key.input),
+  'GuestAgent GetKey.request': upstreamNumbers(GuestAgent.method.getKey.input),
+  'GuestAgent GetKey.response': upstreamNumbers(GuestAgent.method.getKey.output),
+  'DstackGuest GetKey.request': upstreamNumbers(DstackGuest.method.getKey.input),
+  'DstackGuest GetKey.response': upstreamNumbers(DstackGuest.method.getKey.output),
 };
 
 function asOnPrpc(service: string, row: string): string {

@@ -1,7 +1,7 @@
 import type { WatchShares } from '../../http/caller/shares.ts';
 import type { AgentConfig, ExternalListener } from '../../guest-agent/config/agent-config.ts';
 import { ConfigError } from '../../lib/errors/config-error.ts';
-import { together, urls } from '../../http/rpcs.ts';
+import { together, urls } from '../../http/served.ts';
 import { asUpstream } from '../../guest-agent/handlers/upstream-api.ts';
 import { workerService } from '../../guest-agent/handlers/worker.ts';
 import { scopesNeeded } from '../../guest-agent/handlers/worker-scopes.ts';

@@ -4,7 +4,7 @@ import { GUEST_API_MOUNTS } from '../../guest-agent/handlers/mounts.ts';
 import type { Listener } from '../../http/listen/listener.ts';
 import { createRequestHandler } from '../../http/request-handler.ts';
 import { openapiUrl } from '../../http/rest/openapi-url.ts';
-import { together, urls } from '../../http/rpcs.ts';
+import { together, urls } from '../../http/served.ts';
 import { withTimeLimit } from '../../lib/async/time-limit.ts';
 import { messageChain } from '../../lib/errors/base.ts';
 import type { PassedSocket } from '../../http/listen/unix.ts';

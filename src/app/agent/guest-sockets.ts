@@ -4,6 +4,7 @@ import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.ts';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.ts';
 import type { ListenerConfig } from '../../daemon/config/listener-config.ts';
 import type { LimitedSocket } from '../../guest-agent/config/sockets-config.ts';
+import { workQueue } from '../../lib/async/work-queue.ts';
 import { messageChain } from '../../lib/errors/base.ts';
 import { ServiceError } from '../../lib/errors/service-error.ts';
 import { type EvidenceMakers, limitedTo } from '../../guest-agent/limited-evidence.ts';
@@ -11,7 +12,7 @@ import { hasTdx } from '../../guest-agent/quote.ts';
 import { guestAgentService } from '../../guest-agent/handlers/guest-agent.ts';
 import { guestV1Service } from '../../guest-agent/handlers/guest-v1.ts';
 import type { BuildVersion } from '../../lib/files/build-version.ts';
-import { only, type Served, together, urls } from '../../http/rpcs.ts';
+import { only, type Served, together, urls } from '../../http/served.ts';
 import { tappdService } from '../../guest-agent/handlers/tappd.ts';
 import { asUpstream } from '../../guest-agent/handlers/upstream-api.ts';
 import { withoutKeys } from '../../guest-agent/handlers/without-keys.ts';
@@ -19,6 +20,7 @@ import type { Audit } from '../../http/audit-record.ts';
 import type { RequestHandler } from '../../http/connection.ts';
 import type { ListenerName, PrpcMount } from '../../http/handler-options.ts';
 import { LateHandler } from '../../http/late-handler.ts';
+import { acceptedConnections } from '../../http/listen/acceptor.ts';
 import type { Listener, ListenOptions } from '../../http/listen/listener.ts';
 import { listenUnix, type PassedSocket } from '../../http/listen/unix.ts';
 import { createRequestHandler } from '../../http/request-handler.ts';
@@ -34,8 +36,10 @@ import { workloadApiService } from '../../guest-agent/handlers/workload-api.ts';
  * of their own.
  */
 const APPLICATION_BODY = 10 * 1024 * 1024;
-/** Calls in flight on one socket. A process gets a quarter, which is more than can wait in the `CallScheduler`. */
+/** Calls in flight on one socket. A process gets a quarter, which is more than can wait in the queue. */
 const APPLICATION_CALLS = 4096;
+/** Expensive calls that may wait, on all sockets together. */
+const MAX_QUEUED = 800;
 
 export interface GuestSocketsInputs extends Transports {
   readonly config: AgentConfig;
@@ -53,6 +57,7 @@ export interface GuestSocketsInputs extends Transports {
  */
 export class GuestSockets {
   readonly #inputs: GuestSocketsInputs;
+  readonly #queue = workQueue({ limit: MAX_QUEUED, connections: acceptedConnections });
   readonly #internal = new LateHandler();
   readonly #internalV0 = new LateHandler();
   readonly #limited: readonly { readonly socket: LimitedSocket; readonly handler: LateHandler }[];
@@ -136,6 +141,7 @@ export class GuestSockets {
           listener,
           prpc,
           audit,
+          queue: this.#queue,
           limits: { body: APPLICATION_BODY, concurrentCalls: APPLICATION_CALLS },
           headers: { Server: config.ident },
           showCauses: true,

@@ -43,8 +43,6 @@ import type { TappdDependencies } from '../../guest-agent/handlers/tappd.ts';
 import type { WorkerDependencies } from '../../guest-agent/handlers/worker.ts';
 import type { WorkerV1Dependencies } from '../../guest-agent/handlers/worker-v1.ts';
 import type { PlainRoute } from '../../http/rest/plain-route.ts';
-import { acceptedConnections } from '../../http/listen/acceptor.ts';
-import { CallScheduler } from '../../lib/async/call-scheduler.ts';
 import { gpuMetrics } from '../../guest-agent/gpu-metrics.ts';
 import { systemMetrics } from '../../guest-agent/system-metrics.ts';
 import { logsUrl } from '../../guest-agent/handlers/logs-url.ts';
@@ -139,7 +137,6 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const instance = { ...machineName, evidence, compose, vmConfig, appCert: demoCertificate.current, now, generation };
   const [getInfo, getVisitorsInfo] = [createInfo(instance), createInfo(instance, forVisitors('public info'))];
   const { publicTcbinfo } = compose;
-  const turns = new CallScheduler({ connections: acceptedConnections });
   const facts = { evidence, vmConfig, publicTcbinfo };
   const allowFresh = createFreshLimit(now);
   const getPage = createAttestationPage({ ...facts, allowFresh, now, generation });
@@ -186,9 +183,8 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       identity: inputs.identity,
       metrics: inputs.metrics,
       build,
-      turns,
     },
-    guestV1: { domainKeys: epochKeys, giveKey, gpus, tlsKeys, quoter, getInfo, build, turns },
+    guestV1: { domainKeys: epochKeys, giveKey, gpus, tlsKeys, quoter, getInfo, build },
     tappd: {
       keys: deriver,
       giveKey,
@@ -196,7 +192,6 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       quoter: createTaggedQuoter(quoter, evidence),
       getInfo,
       build,
-      turns,
     },
     worker: {
       getInfo: getWorkerInfo,

@@ -12,7 +12,7 @@ import {
 import { readAdminTls } from '../../kms/config/admin-tls.ts';
 import { messageChain } from '../../lib/errors/base.ts';
 import { type AdminDependencies, adminService } from '../../kms/handlers/admin.ts';
-import { together, urls } from '../../http/rpcs.ts';
+import { together, urls } from '../../http/served.ts';
 import { administratorsOnly } from '../../http/administrators-only.ts';
 import type { RequestHandler } from '../../http/connection.ts';
 import type { Listener, ListenOptions } from '../../http/listen/listener.ts';

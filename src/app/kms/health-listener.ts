@@ -2,7 +2,7 @@ import { auditTo } from '../../http/call-log.ts';
 import { listenTcp } from '../../http/listen/tcp.ts';
 import { createRequestHandler } from '../../http/request-handler.ts';
 import { healthRoute } from '../../http/rest/health-route.ts';
-import { urls } from '../../http/rpcs.ts';
+import { urls } from '../../http/served.ts';
 import { readyUrl } from '../../kms/handlers/ready-url.ts';
 import type { KmsServices } from './services.ts';
 

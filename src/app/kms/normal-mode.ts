@@ -1,5 +1,5 @@
 import { type KmsDependencies, kmsService, readOnlyService } from '../../kms/handlers/kms.ts';
-import { together, urls } from '../../http/rpcs.ts';
+import { together, urls } from '../../http/served.ts';
 import { listenTcp, type TcpPlace } from '../../http/listen/tcp.ts';
 import { listenTls, type TlsListener } from '../../http/listen/tls.ts';
 import { loadConnectLibrary } from '../../http/connect/handler.ts';
@@ -40,7 +40,7 @@ import { openapiUrl } from '../../http/rest/openapi-url.ts';
 import { hex } from '../../lib/encoding/hex.ts';
 import { pageUrls } from '../../http/rest/page-urls.ts';
 import { kmsStatusUrl } from '../../kms/handlers/kms-status-url.ts';
-import { senderTurns } from '../../lib/async/sender-turns.ts';
+import { workQueue } from '../../lib/async/work-queue.ts';
 import { kmsExposition } from '../../kms/handlers/kms-exposition.ts';
 import type { ServingKms } from '../../kms/handlers/admin.ts';
 import { appIdOf, auditAndCount } from '../../kms/handlers/release-audit.ts';
@@ -147,7 +147,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
       adminPort = await admin?.openWithKeys(tls.currentIdentity, callers);
       await openReadOnlyListener(services, identityFor, () => decisions);
       const newestRoot = live.keyring.at(live.keyring.epochs.length - 1);
-      const options = { handler: handler.handle, limits: { peerShare }, trustedProxies, log, inTurn: senderTurns(0) };
+      const options = { handler: handler.handle, limits: { peerShare }, trustedProxies, log, inTurn: workQueue() };
       const listener = await listenTls(address, tls.currentIdentity, {
         identityFor,
         ...options,
@@ -193,8 +193,8 @@ function handlerOf(
     watchShares: services.server.watchShares,
     appIdOf,
     limits: { peerShare: rpc.peerShare },
-    inTurn: senderTurns(BODY_PAUSE),
-    inAttestedTurn: senderTurns(BODY_PAUSE),
+    inTurn: workQueue({ rest: BODY_PAUSE }),
+    inAttestedTurn: workQueue({ rest: BODY_PAUSE }),
     headers: { 'X-App-Version': appVersionHeader(services.build), [REPLICA_HEADER]: services.replica },
     serving: async () => (await services.readiness.report()).ready,
   });
@@ -296,7 +296,7 @@ async function openReadOnlyListener(
     prpc: READ_ONLY_MOUNTS,
     audit: auditTo(log),
   });
-  const options = { handler, trustedProxies, log, inTurn: senderTurns(0) };
+  const options = { handler, trustedProxies, log, inTurn: workQueue() };
   const own = tls && tls !== 'rpc' ? { ...readAdminTls(tls, 'read-only'), askForCertificate: false } : null;
   const listener = await (tls
     ? listenTls({ host, port }, own, own === null ? { ...options, identityFor } : options)

@@ -2,7 +2,7 @@ import type { KmsConfig } from '../../kms/config/kms-config.ts';
 import { hex } from '../../lib/encoding/hex.ts';
 import { ONBOARD_MOUNTS, onboardBrowsers, onboardService } from '../../onboard/handlers/onboard.ts';
 import { onboardStatusUrl } from '../../onboard/handlers/onboard-status-url.ts';
-import { together, urls } from '../../http/rpcs.ts';
+import { together, urls } from '../../http/served.ts';
 import type { Listener } from '../../http/listen/listener.ts';
 import { listenTcp } from '../../http/listen/tcp.ts';
 import { REPLICA_HEADER } from '../../http/one-replica.ts';

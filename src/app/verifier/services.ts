@@ -2,7 +2,7 @@ import { VerifierCache } from '../../attestation/evidence/verifier-cache.ts';
 import type { TrustRoots } from '../../attestation/trust-roots.ts';
 import { logEnvironmentProxy } from '../../http/client/route.ts';
 import { HttpClient } from '../../http/client/client.ts';
-import { type Schedule, senderTurns } from '../../lib/async/sender-turns.ts';
+import { type WorkQueue, workQueue } from '../../lib/async/work-queue.ts';
 import { WatchedJsonFile } from '../../lib/config/watched-json-file.ts';
 import { LOOK_MS } from '../../lib/config/write-in-place.ts';
 import { ConfigError } from '../../lib/errors/config-error.ts';
@@ -24,7 +24,7 @@ import { createCollateralSources } from '../collateral-sources.ts';
 import { gpuAnswers } from './gpu-answers.ts';
 
 /** Ordinary evidence takes a few milliseconds. After longer work, others get as much of the main thread as it took. */
-export const verifierTurns = (): Schedule => senderTurns(1, { ordinaryMs: 5 });
+export const verifierTurns = (): WorkQueue => workQueue({ rest: 1, ordinaryMs: 5 });
 
 /** Replacements for real parts, for tests and `--dev`. */
 export interface VerifierOverrides {

@@ -6,7 +6,7 @@ import { listenTcp } from '../../http/listen/tcp.ts';
 import { createRequestHandler } from '../../http/request-handler.ts';
 import { metricsUrl } from '../../http/rest/metrics-url.ts';
 import { openapiUrl } from '../../http/rest/openapi-url.ts';
-import { together, urls } from '../../http/rpcs.ts';
+import { together, urls } from '../../http/served.ts';
 import { ListenError } from '../../lib/errors/listen-error.ts';
 import { appVersionHeader, buildVersion } from '../../lib/files/build-version.ts';
 import { SILENT } from '../../lib/log/log.ts';

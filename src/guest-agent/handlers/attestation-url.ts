@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { GetEvidenceResponseSchema, SiteStatementSchema } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
-import type { CallContext } from '../../http/method.ts';
+import type { Call } from '../../http/call.ts';
 import { rateLimitKey } from '../../http/caller/peer-key.ts';
 import { encodePrpcJson } from '../../http/prpc/encode-json.ts';
 import { perObject } from '../../lib/async/per-object.ts';
@@ -36,7 +36,7 @@ interface EvidenceRequest {
 export async function getEvidence(
   pages: EvidencePages,
   request: EvidenceRequest,
-  call: CallContext,
+  call: Call,
 ): Promise<EvidenceResponse> {
   if (asksForSite(request)) {
     const { shared, proof } = await sitePage(pages, request.challenge, call);
@@ -59,7 +59,7 @@ function asksForSite(request: EvidenceRequest): request is EvidenceRequest & { r
   return !gpus && challenge.length <= MAX_CHALLENGE_BYTES && isSiteChallenge(challenge);
 }
 
-function sitePage({ getSitePage }: EvidencePages, challenge: Uint8Array, call: CallContext): Promise<SitePage> {
+function sitePage({ getSitePage }: EvidencePages, challenge: Uint8Array, call: Call): Promise<SitePage> {
   call.waitApart();
   return getSitePage(challenge, rateLimitKey(call.caller.peer), call.signal);
 }

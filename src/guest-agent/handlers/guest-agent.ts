@@ -1,3 +1,4 @@
+import type { ServiceImpl } from '@connectrpc/connect';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.ts';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.ts';
@@ -12,16 +13,13 @@ import { openSealedEnv, type SealedEnvInputs } from '../sealed-env.ts';
 import type { AppSigner } from '../sign.ts';
 import { statementOf } from '../statement.ts';
 import { verifySignature } from '../verify.ts';
-import type { CallScheduler } from '../../lib/async/call-scheduler.ts';
 import { evidenceOptions } from '../../http/evidence-options.ts';
-import { scheduled } from './scheduled.ts';
 import { infoMessage } from './instance.ts';
-import { assertNamed, EPOCH_NUMBERS, TAKES_PATH } from './key-name.ts';
+import { assertNamed } from './key-name.ts';
 import type { BuildVersion } from '../../lib/files/build-version.ts';
 import { getQuoteUrl } from './get-quote-url.ts';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.ts';
-import { anonymous, type Served } from '../../http/rpcs.ts';
-import { type AgentRows, type InGroup, keyResponse, type OnV0, serveRows } from './rows.ts';
+import { serve, type Served, together, urls } from '../../http/served.ts';
 import { svidResponse } from './svid-response.ts';
 import { wantedCertificate } from './wanted-certificate.ts';
 import type { PlainRoute } from '../../http/rest/plain-route.ts';
@@ -40,157 +38,60 @@ export interface GuestAgentDependencies extends EvidenceMakers {
   readonly identity: IdentitySource;
   readonly metrics: MetricsText;
   readonly build: BuildVersion;
-  /** Shared by the process: calls that make keys, sign or issue certificates take turns. */
-  readonly turns: CallScheduler;
 }
 
-/** Served at `/`, and at `/v0` as each row says. */
-export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependencies, InGroup & OnV0> = {
-  getTlsKey: {
-    group: 'certificates',
-    v0: 'served',
-    rpc: ({ tlsKeys, turns }) =>
-      anonymous(
-        scheduled(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
-        { strict: true },
-      ),
-  },
+function guestAgent(dependencies: GuestAgentDependencies): ServiceImpl<typeof GuestAgent> {
+  const { tlsKeys, keys, giveKey, quoter, evidence, getInfo, gpus, log, signer, build, sealing, identity } =
+    dependencies;
+  return {
+    getTlsKey: (request, context) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(context)),
 
-  getKey: {
-    group: 'keys',
-    v0: 'served',
-    rpc: ({ keys, giveKey, turns }) =>
-      anonymous(
-        scheduled(turns, 'small', ({ path, purpose, algorithm, rootEpoch, appEpoch, withEpochs }, call) => {
-          assertNamed('path', path, call);
-          const derived = keys.getKey({ path, purpose, algorithm }, { rootEpoch, appEpoch, withEpochs });
-          const key = giveKey('GuestAgent.GetKey', path, derived);
-          return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
-        }),
-        { ...TAKES_PATH, prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.GuestAgent },
-      ),
-  },
-
-  getQuote: {
-    group: 'evidence',
-    v0: { tdxOnly: 'GetQuote is available on Intel TDX only; use Attest' },
-    rpc: ({ quoter }) =>
-      anonymous((request, call) => quoter.getQuote(statementOf(request), evidenceOptions(call)), {
-        mainFields: ['report_data', 'challenge'],
-      }),
-  },
-
-  getAttestation: {
-    group: 'evidence',
-    v0: 'absent',
-    rpc: ({ evidence }) =>
-      anonymous(
-        async ({ userData, nonce, publicKey }, call) => ({
-          document: await getNsmDocument(evidence, { userData, nonce, publicKey }, evidenceOptions(call)),
-        }),
-        { mainFields: ['user_data', 'nonce', 'public_key'] },
-      ),
-  },
-
-  attest: {
-    group: 'evidence',
-    v0: 'served',
-    rpc: ({ quoter }) =>
-      anonymous(
-        async (request, call) => ({
-          attestation: await quoter.attest(statementOf(request), evidenceOptions(call)),
-        }),
-        { mainFields: ['report_data', 'challenge'] },
-      ),
-  },
-
-  info: {
-    group: 'all',
-    v0: 'served',
-    rpc: ({ getInfo }) => anonymous(async () => infoMessage(await getInfo())),
-  },
-
-  gpuInfo: {
-    group: 'evidence',
-    v0: 'absent',
-    rpc: ({ gpus }) =>
-      anonymous(async () => ({ attestation: Buffer.from((await gpus.bootRecord())?.evidence ?? []).toString('utf8') })),
-  },
-
-  emitEvent: {
-    // It cannot be undone.
-    group: 'none',
-    v0: {
-      removed:
-        'EmitEvent was removed in dstack 0.6.0; runtime RTMR3 events are system-owned and cannot be extended by apps',
+    async getKey({ path, purpose, algorithm, rootEpoch, appEpoch, withEpochs }, context) {
+      assertNamed('path', path, context);
+      const key = await keys.getKey({ path, purpose, algorithm }, { rootEpoch, appEpoch, withEpochs });
+      return giveKey('GuestAgent.GetKey', path, { ...key, signatureChain: [...key.signatureChain] });
     },
-    rpc: ({ log }) =>
-      anonymous(
-        async ({ event, payload }) => {
-          await log.emit(event, payload);
-          return {};
-        },
-        { mainFields: ['payload'] },
-      ),
-  },
 
-  sign: {
-    group: 'signatures',
-    v0: 'served',
-    rpc: ({ signer, turns }) =>
-      anonymous(
-        scheduled(turns, 'small', ({ algorithm, data }) => {
-          const { signature, signatureChain, publicKey } = signer.sign(algorithm, data);
-          return { signature, signatureChain: [...signatureChain], publicKey };
-        }),
-        { strict: true },
-      ),
-  },
+    getQuote: (request, context) => quoter.getQuote(statementOf(request), evidenceOptions(context)),
 
-  verify: {
-    group: 'signatures',
-    v0: 'served',
-    rpc: ({ turns }) => anonymous(scheduled(turns, 'small', (request) => ({ valid: verifySignature(request) }))),
-  },
+    getAttestation: async ({ userData, nonce, publicKey }, context) => ({
+      document: await getNsmDocument(evidence, { userData, nonce, publicKey }, evidenceOptions(context)),
+    }),
 
-  version: {
-    group: 'all',
-    v0: 'served',
-    rpc: ({ build }) => anonymous(() => build),
-  },
+    attest: async (request, context) => ({
+      attestation: await quoter.attest(statementOf(request), evidenceOptions(context)),
+    }),
 
-  openSealedEnv: {
-    group: 'keys',
-    v0: 'absent',
-    rpc: ({ sealing, turns }) =>
-      anonymous(
-        scheduled(turns, 'large', async ({ sealedEnv }) => ({
-          env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
-        })),
-        { strict: true },
-      ),
-  },
+    info: async () => infoMessage(await getInfo()),
 
-  getToken: {
-    group: 'tokens',
-    v0: 'absent',
-    rpc: ({ identity }) =>
-      anonymous(
-        async ({ audience }, call) => {
-          const { token, spiffeId, expiresAt } = await identity.getToken([audience], evidenceOptions(call).requester);
-          return { token, spiffeId, expiresAt: BigInt(expiresAt) };
-        },
-        { strict: true },
-      ),
-  },
+    gpuInfo: async () => ({ attestation: Buffer.from((await gpus.bootRecord())?.evidence ?? []).toString('utf8') }),
 
-  getSvid: {
-    group: 'identity',
-    v0: 'absent',
-    rpc: ({ identity }) =>
-      anonymous(({ withoutKey }, call) => svidResponse(identity, withoutKey, call.signal), { strict: true }),
-  },
-};
+    async emitEvent({ event, payload }) {
+      await log.emit(event, payload);
+      return {};
+    },
+
+    sign({ algorithm, data }) {
+      const { signature, signatureChain, publicKey } = signer.sign(algorithm, data);
+      return { signature, signatureChain: [...signatureChain], publicKey };
+    },
+
+    verify: (request) => ({ valid: verifySignature(request) }),
+
+    version: () => build,
+
+    openSealedEnv: async ({ sealedEnv }) => ({
+      env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
+    }),
+
+    async getToken({ audience }, context) {
+      const { token, spiffeId, expiresAt } = await identity.getToken([audience], evidenceOptions(context).requester);
+      return { token, spiffeId, expiresAt: BigInt(expiresAt) };
+    },
+
+    getSvid: ({ withoutKey }, { signal }) => svidResponse(identity, withoutKey, signal),
+  };
+}
 
 /**
  * The guest socket, in its older generation. Anybody who reaches it may call everything: access is controlled by the
@@ -202,11 +103,10 @@ export function guestAgentService(
   getQuoteEncoding: 'base64' | 'hex' = 'base64',
 ): Served {
   const { quoter, evidence, metrics } = dependencies;
-  return serveRows(GuestAgent, GUEST_AGENT_ROWS, dependencies, [
-    getQuoteUrl(quoter, getQuoteEncoding),
-    getAttestationUrl(evidence),
-    metricsUrl(metrics),
-  ]);
+  return together(
+    serve(GuestAgent, guestAgent(dependencies)),
+    urls(getQuoteUrl(quoter, getQuoteEncoding), getAttestationUrl(evidence), metricsUrl(metrics)),
+  );
 }
 
 const ATTESTATION_PARAMETERS = ['user_data', 'nonce', 'public_key', 'encoding'];

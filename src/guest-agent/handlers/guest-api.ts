@@ -1,5 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { type GpuTelemetrySchema, GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
+import { callOf } from '../../http/call.ts';
 import type { Peer } from '../../http/caller/caller.ts';
 import { ServiceError } from '../../lib/errors/service-error.ts';
 import type { Containers } from '../containers.ts';
@@ -7,7 +8,7 @@ import type { GpuSample } from '../gpu-sampler.ts';
 import type { InstanceInfo } from '../info.ts';
 import type { Machine, SystemFigures } from '../machine.ts';
 import type { BuildVersion } from '../../lib/files/build-version.ts';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { serve, type Served } from '../../http/served.ts';
 
 export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'readNetwork'> {
   /** Instance information without what `public_tcbinfo` hides: the host is just another unauthenticated client. */
@@ -24,18 +25,18 @@ export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'read
 /** What the host of the machine may ask and do (notes/guest-agent.md section 10). It can always take the power away. */
 export function guestApiService(dependencies: GuestApiDependencies): Served {
   const { getInfo, readSystem, sampleGpus, readNetwork, listContainers, shutDown, hostCid, build } = dependencies;
-  return rpcs(GuestApi, {
-    info: anonymous(async () => {
+  return serve(GuestApi, {
+    info: async () => {
       const { app, appCert, tcbInfo } = await getInfo();
       const { appId, instanceId, deviceId } = app;
       return { version: build.version, appId, instanceId, appCert, tcbInfo, deviceId };
-    }),
+    },
 
-    sysInfo: anonymous(async () => systemMessage(await readSystem())),
+    sysInfo: async () => systemMessage(await readSystem()),
 
-    gpuInfo: anonymous(async () => gpuMessage(await sampleGpus())),
+    gpuInfo: async () => gpuMessage(await sampleGpus()),
 
-    networkInfo: anonymous(async () => {
+    networkInfo: async () => {
       const { dnsServers, gateways, interfaces, wireguard } = await readNetwork();
       return {
         dnsServers: [...dnsServers],
@@ -50,24 +51,21 @@ export function guestApiService(dependencies: GuestApiDependencies): Served {
         })),
         wgInfo: wireguard,
       };
-    }),
+    },
 
-    listContainers: anonymous(async () => ({
+    listContainers: async () => ({
       containers: (await listContainers()).map(({ names, created, ...container }) => ({
         ...container,
         names: [...names],
         created: BigInt(created),
       })),
-    })),
+    }),
 
-    shutdown: anonymous(
-      (_request, { caller }) => {
-        assertHost(caller.peer, hostCid);
-        shutDown();
-        return {};
-      },
-      { postOnly: true },
-    ),
+    shutdown: (_request, context) => {
+      assertHost(callOf(context).caller.peer, hostCid);
+      shutDown();
+      return {};
+    },
   });
 }
 

@@ -5,10 +5,9 @@ import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts'
 import { GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.ts';
 import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.ts';
 import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import { V0Support } from '../../../gen/dstack/options/v1/options_pb.ts';
 import type { PrpcMount } from '../../http/handler-options.ts';
-import { GUEST_AGENT_ROWS } from './guest-agent.ts';
-import { type OnV0, statedByMethod } from './rows.ts';
-import { WORKER_ROWS } from './worker.ts';
+import { rulesOf } from '../../http/method.ts';
 
 /**
  * Clients find out whether an agent has a generation by calling it: 404 with `Service not found` says that the
@@ -27,7 +26,7 @@ interface Machine {
 export function guestMounts(machine: Machine): readonly PrpcMount[] {
   return [
     { mount: '/', trimPrefix: null, service: GuestAgent },
-    { mount: '/v0', trimPrefix: null, ...v0Of(GuestAgent, GUEST_AGENT_ROWS, machine) },
+    { mount: '/v0', trimPrefix: null, ...v0Of(GuestAgent, machine) },
     { mount: '/v1', trimPrefix: null, service: DstackGuest, statuses: V1 },
   ];
 }
@@ -39,7 +38,7 @@ export const TAPPD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix:
 export function workerMounts(machine: Machine): readonly PrpcMount[] {
   return [
     { mount: '/prpc', trimPrefix: 'Worker.', service: Worker },
-    { mount: '/prpc/v0', trimPrefix: 'Worker.', ...v0Of(Worker, WORKER_ROWS, machine) },
+    { mount: '/prpc/v0', trimPrefix: 'Worker.', ...v0Of(Worker, machine) },
     { mount: '/prpc/v1', trimPrefix: 'Worker.', service: WorkerV1, statuses: V1 },
   ];
 }
@@ -47,18 +46,13 @@ export function workerMounts(machine: Machine): readonly PrpcMount[] {
 /** The listener for the host of the machine. */
 export const GUEST_API_MOUNTS: readonly PrpcMount[] = [{ mount: '/api', trimPrefix: null, service: GuestApi }];
 
-function v0Of(
-  service: DescService,
-  rows: Readonly<Record<string, OnV0>>,
-  { hasTdx }: Machine,
-): Omit<PrpcMount, 'mount' | 'trimPrefix'> {
+function v0Of(service: DescService, { hasTdx }: Machine): Omit<PrpcMount, 'mount' | 'trimPrefix'> {
   const absent: string[] = [];
   const removed: Record<string, string> = {};
-  for (const [name, v0] of statedByMethod('v0', [service, rows])) {
-    if (v0 === 'served') continue;
-    if (v0 === 'absent') absent.push(name);
-    else if ('removed' in v0) removed[name] = v0.removed;
-    else if (!hasTdx) removed[name] = v0.tdxOnly;
+  for (const method of service.methods) {
+    const { v0, v0Error } = rulesOf(method);
+    if (v0 === V0Support.UNSPECIFIED) absent.push(method.name);
+    else if (v0 === V0Support.REMOVED || (v0 === V0Support.TDX_ONLY && !hasTdx)) removed[method.name] = v0Error;
   }
   return { service, statuses: VERSIONED, absent, removed };
 }

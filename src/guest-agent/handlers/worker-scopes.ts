@@ -1,14 +1,12 @@
 import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.ts';
 import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
-import type { Scope } from '../../http/caller/scope.ts';
+import { type Scope, SCOPES } from '../../http/caller/scope.ts';
 import type { PrpcMount } from '../../http/handler-options.ts';
 import { prpcMethodName } from '../../http/prpc/method-name.ts';
-import type { Served } from '../../http/rpcs.ts';
-import { type InScope, statedByMethod } from './rows.ts';
-import { WORKER_ROWS } from './worker.ts';
-import { WORKER_V1_ROWS } from './worker-v1.ts';
+import type { Served } from '../../http/served.ts';
+import { ruleByName } from './rule-by-name.ts';
 
-const OF_METHOD = statedByMethod<'scope', InScope>('scope', [Worker, WORKER_ROWS], [WorkerV1, WORKER_V1_ROWS]);
+const OF_METHOD = ruleByName('scope', Worker, WorkerV1);
 
 /** By plain URL. What only this agent has needs the scope of what is nearest to it. */
 const OF_URL: ReadonlyMap<string, readonly Scope[]> = new Map([
@@ -43,7 +41,8 @@ export function scopesNeeded(
     const folder = path.slice(0, end);
     const prefix = prefixes.get(folder.slice(0, -1));
     if (prefix !== undefined) {
-      const scope = OF_METHOD.get(prpcMethodName(path.slice(end), prefix) ?? '');
+      const stated = OF_METHOD.get(prpcMethodName(path.slice(end), prefix) ?? '');
+      const scope = SCOPES.find((known) => known === stated);
       return scope === undefined ? null : [scope];
     }
     if (path.startsWith(GRPC)) return ['guest:version'];

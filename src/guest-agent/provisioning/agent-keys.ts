@@ -173,7 +173,7 @@ export function keysOfEpochsFor(keys: AppKeys & EpochKeys, inputs: KeyInputs): K
 
 /** The check of key names for an instance that booted with `keys`. */
 export function ifDeclaredFor(keys: AppKeys, inputs: KeyInputs): IfDeclared {
-  if (keys.keyProvider.kind !== 'kms' || keys.declaredKeys === undefined) return (_name, key) => key;
+  if (keys.keyProvider.kind !== 'kms' || keys.declaredKeys === undefined) return async (_name, key) => key;
   const replicas = replicasOf(keys, inputs, 'a KMS did not tell the declared key names');
   const epochs = { rootEpoch: keys.rootEpoch ?? 0, appEpoch: keys.appEpoch ?? 0 };
   const { declaredKeys: atBoot, ...undeclared } = keys;

@@ -33,15 +33,14 @@ export function callerIdentification(verifier: AttestationVerifier, age: CallerA
   const recent = new BoundedMap<CallerEvidence>(RECENT);
   const reuse = { ...age, maxAgeSeconds: Math.min(age.maxAgeSeconds, REUSE_SECONDS) };
   return {
-    identify: ({ peer, certificate }) => {
+    identify: async ({ peer, certificate }) => {
       if (certificate === null) return unattested(peer);
       const fingerprint = createHash('sha256').update(certificate).digest('hex');
       const evidence = recent.get(fingerprint);
       if (evidence !== undefined && isCurrent(evidence, reuse)) return { peer, evidence };
-      return identify(peer, certificate, verifier).then((caller) => {
-        if (caller.evidence.status === 'verified') recent.set(fingerprint, caller.evidence);
-        return caller;
-      });
+      const caller = await identify(peer, certificate, verifier);
+      if (caller.evidence.status === 'verified') recent.set(fingerprint, caller.evidence);
+      return caller;
     },
     isCurrent: ({ evidence }) => isCurrent(evidence, age),
   };

@@ -13,7 +13,7 @@ export interface PeerInfo {
 /** How a listener identifies callers. */
 export interface CallerIdentification {
   /** Identifies the caller of a connection: at its first request, and again when `isCurrent` returns false. */
-  readonly identify: (info: PeerInfo) => Caller | Promise<Caller>;
+  readonly identify: (info: PeerInfo) => Promise<Caller>;
   /** True while an identified caller may be used for further requests; must not throw. */
   readonly isCurrent: (caller: Caller) => boolean;
 }

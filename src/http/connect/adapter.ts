@@ -1,22 +1,32 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
-import { createRegistry, type DescMethod, type DescService, type Message } from '@bufbuild/protobuf';
-import type { ConnectRouter, HandlerContext, ServiceImpl } from '@connectrpc/connect';
-import { connectNodeAdapter } from '@connectrpc/connect-node';
-import type { Compression } from '@connectrpc/connect/protocol';
+import { createRegistry, type DescMethod, type DescService } from '@bufbuild/protobuf';
+import {
+  type ConnectRouter,
+  type ConnectRouterOptions,
+  createConnectRouter,
+  type Interceptor,
+} from '@connectrpc/connect';
 import { Health } from '../../../gen/grpc/health/v1/health_pb.ts';
 import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.ts';
 import { ServerReflection as ServerReflectionAlpha } from '../../../gen/grpc/reflection/v1alpha/reflection_pb.ts';
+import { perObject } from '../../lib/async/per-object.ts';
 import type { AccessTable } from '../access.ts';
 import type { Exchange } from '../exchange.ts';
-import { type MethodBinding, procedureName } from '../method.ts';
+import type { MethodBinding, StreamBinding } from '../method.ts';
 import type { Responder } from '../respond.ts';
-import type { StreamBinding } from '../server-stream.ts';
 import { UnreadData } from '../unread-data.ts';
-import { type CallLimits, ConnectCall } from './connect-call.ts';
-import { healthService } from './health.ts';
+import {
+  type CallLimits,
+  ConnectCall,
+  largeResponses,
+  reflectionCalls,
+  requestGate,
+  serverStreams,
+  unaryCalls,
+} from './connect-call.ts';
+import { healthService, watchErrors } from './health.ts';
 import { reflectionServices } from './reflection.ts';
-import { AdapterRequest, type MethodRules } from './request.ts';
-import { AdapterResponse, COMPRESSIONS } from './response.ts';
+import { COMPRESSIONS, universalRequest } from './request.ts';
+import { sendResponse } from './response.ts';
 import { servedServices } from './served-services.ts';
 
 export interface ConnectOptions extends CallLimits {
@@ -28,87 +38,78 @@ export interface ConnectOptions extends CallLimits {
   readonly serving: () => boolean | Promise<boolean>;
 }
 
-type Implementation = (message: Message, context: HandlerContext) => unknown;
-type NodeHandler = ReturnType<typeof connectNodeAdapter>;
-
 /** Bytes. A request of health or reflection holds only a name. */
 const OWN_MAX_BODY = 16 * 1024;
 
-/** The library passes no context to a decoder or a decompressor, so `contextValues` would not reach those. */
-const requests = new AsyncLocalStorage<AdapterRequest>();
+const jsonOptionsOf = perObject(({ file }: DescService) => ({ registry: createRegistry(file) }));
 
-function current(): AdapterRequest {
-  const request = requests.getStore();
-  if (request === undefined) throw new TypeError('the Connect library ran outside a request');
-  return request;
-}
+/** Serves the methods of a listener, with gRPC health and reflection, through a router of the Connect library. */
+export function connectAdapter(options: ConnectOptions): (exchange: Exchange) => Promise<void> {
+  const { responder, bindings, streams, bodies } = options;
+  const sizes = new Map<DescMethod, number>([
+    ...bindings.map(({ method, rules }) => [method, rules.maxBody || bodies.size] as const),
+    ...streams.map(({ method }) => [method, bodies.size] as const),
+  ]);
+  const maxBodyOf = (method: DescMethod): number => sizes.get(method) ?? Math.min(OWN_MAX_BODY, bodies.size);
+  const unread = new Map<DescMethod, UnreadData>(
+    bindings.map(({ method, rules }) => [method, new UnreadData(method, rules)]),
+  );
+  const handlers = new Map(routerOf(options, maxBodyOf).handlers.map((handler) => [handler.requestPath, handler]));
 
-const currentCall = (): ConnectCall => current().rpc;
-const textDecoder = { decode: (bytes: Uint8Array): string => current().jsonText(bytes) };
-const counted = (compression: Compression): Compression => ({
-  ...compression,
-  decompress: (bytes) => current().decompress(compression, bytes),
-});
-
-/** Serves the methods of a listener, with gRPC health and reflection, through the Connect library's adapter. */
-export function connectAdapter(options: ConnectOptions): (exchange: Exchange) => void {
-  const { responder, bindings, bodies } = options;
-  const rules = new Map<string, MethodRules>();
-  const adapter = connectNodeAdapter({
-    routes(router) {
-      addServices(router, options);
-      for (const { requestPath, method } of router.handlers) rules.set(requestPath, { method, maxBody: bodies.size });
-    },
-    acceptCompression: COMPRESSIONS.map(counted),
-    // No response is compressed. Its size could reveal a secret in it, and Brotli takes seconds for a large one.
-    compressMinBytes: Number.MAX_SAFE_INTEGER,
-    readMaxBytes: OWN_MAX_BODY,
-    // Each unknown field of two bytes would become an object.
-    binaryOptions: { readUnknownFields: false },
-  });
-  for (const { method, options: own } of bindings) {
-    const maxBody = own.maxBody ?? bodies.size;
-    rules.set(`/${procedureName(method)}`, { method, maxBody, unread: new UnreadData(method, own) });
-  }
-
-  return (exchange) => {
+  return async (exchange) => {
     const refuse = (): void => responder.send(exchange, 400, 'text/plain; charset=utf-8', 'Bad Request');
-    const found = rules.get(exchange.target.path);
-    if (found === undefined) return refuse();
-    const rpc = new ConnectCall(found.method, exchange, options);
-    const request = new AdapterRequest(rpc, found, options);
-    request.whenAdmitted(() => {
-      const pair = [request, new AdapterResponse(rpc, responder)] as unknown as Parameters<NodeHandler>;
-      try {
-        requests.run(request, adapter, ...pair);
-      } catch {
-        // The adapter throws for a header that HTTP/2 allows and `Headers` does not.
-        rpc.end(false);
-        refuse();
-      }
-    });
+    const handler = handlers.get(exchange.target.path);
+    if (handler === undefined) return refuse();
+    const { method } = handler;
+    const rpc = new ConnectCall(method, unread.get(method), exchange, options);
+    try {
+      await sendResponse(rpc, await handler(universalRequest(rpc, maxBodyOf(method), options)), responder);
+    } catch {
+      // The host is invalid, or `Headers` refuses a header that HTTP/2 allows.
+      rpc.end(false);
+      if (exchange.response.headersSent) exchange.response.destroy();
+      else refuse();
+    }
   };
 }
 
-function addServices(router: ConnectRouter, { bindings, streams, access, serving, bodies }: ConnectOptions): void {
-  const optionsFor = ({ file }: DescService) => ({ jsonOptions: { registry: createRegistry(file), textDecoder } });
-  const shown = [...servedServices([...bindings, ...streams], access), Health];
-  const reflection = reflectionServices(shown, currentCall);
-  router.service(Health, healthService(shown, serving, currentCall), optionsFor(Health));
-  router.service(ServerReflection, reflection.v1, optionsFor(ServerReflection));
-  router.service(ServerReflectionAlpha, reflection.v1alpha, optionsFor(ServerReflectionAlpha));
+function routerOf(
+  { bindings, streams, access, serving, pipeline }: ConnectOptions,
+  maxBodyOf: (method: DescMethod) => number,
+): ConnectRouter {
+  const router = createConnectRouter({
+    requestGate,
+    acceptCompression: [...COMPRESSIONS],
+    // No response is compressed. Its size could reveal a secret in it, and Brotli takes seconds for a large one.
+    compressMinBytes: Number.MAX_SAFE_INTEGER,
+    // Each unknown field of two bytes would become an object.
+    binaryOptions: { readUnknownFields: false },
+  });
+  const unary = [unaryCalls, ...pipeline.interceptors, largeResponses];
+  const optionsOf = (method: DescMethod, interceptors: Interceptor[]): Partial<ConnectRouterOptions> => ({
+    interceptors,
+    jsonOptions: jsonOptionsOf(method.parent),
+    readMaxBytes: Math.max(1, maxBodyOf(method)),
+  });
 
-  const services = new Map<DescService, Record<string, Implementation>>();
-  const implement = ({ parent, localName }: DescMethod, run: Implementation): void =>
-    void services.set(parent, { ...services.get(parent), [localName]: run });
-  for (const { method, handler } of bindings)
-    implement(method, (message, context) =>
-      currentCall().unary(context, (call) => handler(current().checked(message), call)),
-    );
-  for (const { method, handler } of streams)
-    implement(method, (message, context) => currentCall().stream(context, (stream) => handler(message, stream)));
-  // Each method's own limit has been applied before the library reads.
-  const readMaxBytes = Math.max(1, bodies.size, ...bindings.map(({ options }) => options.maxBody ?? 0));
-  for (const [service, methods] of services)
-    router.service(service, methods as ServiceImpl<DescService>, { ...optionsFor(service), readMaxBytes });
+  const shown = [...servedServices([...bindings, ...streams], access), Health];
+  const [health, reflection] = [healthService(shown, serving), reflectionServices(shown)];
+  const { check, list, watch } = Health.method;
+  router.rpc(check, health.check, optionsOf(check, unary));
+  router.rpc(list, health.list, optionsOf(list, unary));
+  router.rpc(watch, health.watch, optionsOf(watch, [watchErrors, serverStreams]));
+  router.service(
+    ServerReflection,
+    reflection.v1,
+    optionsOf(ServerReflection.method.serverReflectionInfo, [reflectionCalls]),
+  );
+  router.service(
+    ServerReflectionAlpha,
+    reflection.v1alpha,
+    optionsOf(ServerReflectionAlpha.method.serverReflectionInfo, [reflectionCalls]),
+  );
+
+  for (const { method, handler } of bindings) router.rpc(method, handler, optionsOf(method, unary));
+  for (const { method, handler } of streams) router.rpc(method, handler, optionsOf(method, [serverStreams]));
+  return router;
 }

@@ -1,17 +1,26 @@
+// Ties the calls of Connect's router to the pipeline: its gate, and the interceptors that only these protocols need.
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { DescMethod } from '@bufbuild/protobuf';
-import { Code, ConnectError, type HandlerContext } from '@connectrpc/connect';
+import type { DescMethod, Message } from '@bufbuild/protobuf';
+import {
+  Code,
+  ConnectError,
+  type ContextValues,
+  createContextKey,
+  type HandlerContext,
+  type Interceptor,
+} from '@connectrpc/connect';
 import { codeFromString } from '@connectrpc/connect/protocol-connect';
 import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.ts';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
+import type { Door } from '../audit-record.ts';
 import type { BodyLimits } from '../body.ts';
-import type { Call } from '../call.ts';
+import { type Call, clientHasGone } from '../call.ts';
 import type { Shares } from '../caller/shares.ts';
 import { type Exchange, headerValue } from '../exchange.ts';
 import { isLarge } from '../large-answers.ts';
-import { type Door, procedureName } from '../method.ts';
+import { procedureName } from '../method.ts';
 import type { Pipeline } from '../pipeline.ts';
-import type { StreamContext } from '../server-stream.ts';
+import type { UnreadData } from '../unread-data.ts';
 import { whenClosed } from '../unsent-answers.ts';
 
 export interface CallLimits {
@@ -22,30 +31,93 @@ export interface CallLimits {
   readonly streamShares: Shares;
 }
 
-/** The library makes several copies of an answer for each caller, so it gets one large answer in each turn of the loop. */
-let largeAnswers: Promise<void> = Promise.resolve();
+const RPC = createContextKey<ConnectCall | null>(null);
 
-const clientHasGone = (): ServiceError => new ServiceError('DEADLINE_EXCEEDED', 'the client has gone');
+function rpcIn(values: ContextValues): ConnectCall {
+  const rpc = values.get(RPC);
+  if (rpc === null) throw new TypeError('the router ran outside a call');
+  return rpc;
+}
 
-/** Runs the implementation of a Connect method as a call of the pipeline. Its methods fail with ConnectError. */
+export const requestGate = (context: HandlerContext): Promise<void> => rpcIn(context.values).gate(context);
+
+/** The outermost interceptor of a unary call. It refuses dropped fields, and maps every error. */
+export const unaryCalls: Interceptor = (next) => (request) => {
+  const rpc = rpcIn(request.contextValues);
+  // The library's signal has reasons that the error map does not know.
+  return request.stream
+    ? next(request)
+    : rpc.unary(request.message, () => next({ ...request, signal: rpc.call.signal }));
+};
+
+let lastLarge: Promise<void> = Promise.resolve();
+
+/** The library makes several copies of a response for each caller, so it gets one large response in each tick. */
+export const largeResponses: Interceptor = (next) => async (request) => {
+  const response = await next(request);
+  if (!isLarge(response.message)) return response;
+  await (lastLarge = lastLarge.then(() => nextTurn()));
+  if (rpcIn(request.contextValues).call.response.destroyed) throw clientHasGone();
+  return response;
+};
+
+/** Counts a server stream in place of the limits of unary calls. Its signal is also aborted when the listener drains. */
+export const serverStreams: Interceptor = (next) => async (request) => {
+  const ending = new AbortController();
+  const response = await next({ ...request, signal: ending.signal });
+  if (!response.stream) return response;
+  return { ...response, message: rpcIn(request.contextValues).stream(response.message, request.signal, ending) };
+};
+
+/** Reflection answers from the schema alone, and needs no limit but that of its requests. */
+export const reflectionCalls: Interceptor = (next) => (request) => {
+  rpcIn(request.contextValues).accept();
+  return next(request);
+};
+
+/** A call of Connect, gRPC or gRPC-Web. Its methods fail with ConnectError. */
 export class ConnectCall {
   readonly method: DescMethod;
+  readonly unread: UnreadData | undefined;
   readonly exchange: Exchange;
   readonly call: Call;
+  readonly isJson: boolean;
+  /** The fields of the request, as `UnreadData.checkNames` takes them. */
+  sent: ReadonlyMap<string, string | null> = new Map();
   readonly #limits: CallLimits;
   #state: 'not called' | 'running' | 'answered' = 'not called';
   #hasEnded = false;
 
-  constructor(method: DescMethod, exchange: Exchange, limits: CallLimits) {
+  constructor(method: DescMethod, unread: UnreadData | undefined, exchange: Exchange, limits: CallLimits) {
+    const type = headerValue(exchange.request, 'content-type')?.toLowerCase() ?? '';
     this.method = method;
+    this.unread = unread;
     this.exchange = exchange;
-    this.call = limits.pipeline.open(procedureName(method), protocolOf(exchange), exchange);
+    this.isJson = type.includes('json');
+    this.call = limits.pipeline.open(procedureName(method), protocolOf(type), exchange);
+    this.call.values.set(RPC, this);
     this.#limits = limits;
+    whenClosed(exchange.response, () => this.end(false));
+  }
+
+  async gate({ timeoutMs }: HandlerContext): Promise<void> {
+    this.call.timeoutMs = timeoutMs;
+    try {
+      await this.#limits.pipeline.gate(this.call);
+    } catch (error) {
+      throw this.refuse(error);
+    }
   }
 
   /** Records the call as failed, and returns the error for the library, with our code in a detail. */
   refuse(error: unknown): ConnectError {
-    const wire = this.#limits.pipeline.settle(this.call, error);
+    const { pipeline } = this.#limits;
+    // gRPC's own services have errors of their own.
+    if (error instanceof ConnectError) {
+      pipeline.settle(this.call, invalidArgument(error.rawMessage));
+      return error;
+    }
+    const wire = pipeline.settle(this.call, error);
     if (wire === null) return new ConnectError('internal error', Code.Internal);
     const details = [{ desc: ErrorDetailSchema, value: { code: wire.code, kmsCode: wire.kmsCode ?? '' } }];
     return new ConnectError(wire.message, codeFromString(wire.connectCode), undefined, details);
@@ -60,53 +132,40 @@ export class ConnectCall {
     else pipeline.settle(this.call, isUnencoded ? new Error('the answer could not be encoded') : null);
   }
 
-  /** For a method that answers from its schema alone, and needs no further limit. */
   accept(): void {
     this.#state = 'answered';
   }
 
-  /** Runs a handler under the limits and the deadline. */
-  unary<T extends object>(context: HandlerContext, handler: (call: Call) => T | Promise<T>): Promise<T> {
-    const { call } = this;
-    const inTurn = (answer: T): T | Promise<T> => (isLarge(answer) ? this.#awaitTurn(answer) : answer);
-    // A handler that returns at once needs no timer of the pipeline.
-    const work = (): T | Promise<T> => {
-      // No handler may run once its call has been recorded.
-      if (call.settled) throw clientHasGone();
-      const answer = handler(call);
-      return answer instanceof Promise ? answer.then(inTurn) : inTurn(answer);
-    };
+  async unary<Response>(request: Message, handle: () => Promise<Response>): Promise<Response> {
     this.#state = 'running';
-    return new Promise((resolve, reject) => {
-      const done = (answer: T): void => {
-        this.#state = 'answered';
-        // The library does not end a response that has closed.
-        if (this.#hasEnded) this.end(false);
-        resolve(answer);
-      };
-      const fail = (error: unknown): void => reject(this.refuse(error));
-      this.#limits.pipeline.perform(call, work, context.timeoutMs() ?? null, done, fail);
-    });
+    try {
+      // No handler may run once its call has been recorded.
+      if (this.call.settled) throw clientHasGone();
+      this.unread?.checkNames(request, this.sent, this.isJson);
+      this.unread?.checkPostQuery(request, this.exchange.target.query);
+      const response = await handle();
+      this.#state = 'answered';
+      if (this.#hasEnded) this.end(false);
+      return response;
+    } catch (error) {
+      throw this.refuse(error);
+    }
   }
 
-  async #awaitTurn<T>(answer: T): Promise<T> {
-    await (largeAnswers = largeAnswers.then(() => nextTurn()));
-    if (this.call.response.destroyed) throw clientHasGone();
-    return answer;
-  }
-
-  /** Runs a long-lived server stream. The call is recorded when the stream ends. */
-  async *stream<T>(context: HandlerContext, handler: (stream: StreamContext) => AsyncIterable<T>): AsyncIterable<T> {
+  /**
+   * Passes on the messages of a long-lived stream. The call is recorded when the stream ends.
+   * @param cancelled is aborted when the client leaves, or its deadline passes
+   * @param ending of the handler's signal
+   */
+  async *stream<T>(messages: AsyncIterable<T>, cancelled: AbortSignal, ending: AbortController): AsyncIterable<T> {
     const { call } = this;
-    const ending = new AbortController();
     const { signal } = ending;
     this.#state = 'running';
     try {
-      if (call.settled || context.signal.aborted) throw clientHasGone();
+      if (call.settled || cancelled.aborted) throw clientHasGone();
       this.#holdOpen(ending);
-      context.signal.addEventListener('abort', () => ending.abort(context.signal.reason), { once: true });
-      const dismiss = (): void => call.connection.dismiss?.();
-      yield* handler({ caller: call.caller, headers: context.requestHeader, signal, dismiss });
+      cancelled.addEventListener('abort', () => ending.abort(cancelled.reason), { once: true });
+      yield* messages;
     } catch (error) {
       if (!signal.aborted) throw this.refuse(error);
     }
@@ -134,8 +193,7 @@ export class ConnectCall {
   }
 }
 
-function protocolOf({ request }: Exchange): Door {
-  const type = headerValue(request, 'content-type')?.toLowerCase() ?? '';
-  if (type.startsWith('application/grpc-web')) return 'grpc-web';
-  return type.startsWith('application/grpc') ? 'grpc' : 'connect';
+function protocolOf(contentType: string): Door {
+  if (contentType.startsWith('application/grpc-web')) return 'grpc-web';
+  return contentType.startsWith('application/grpc') ? 'grpc' : 'connect';
 }

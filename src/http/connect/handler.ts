@@ -16,10 +16,10 @@ export async function loadConnectLibrary(): Promise<void> {
 export function connectHandler(options: ConnectOptions): ProtocolHandler {
   const procedures = [...options.bindings, ...options.streams].map(({ method }) => procedureName(method));
   const paths = new Set([...procedures, ...OWN_PROCEDURES].map((name) => `/${name}`));
-  let serve: ((exchange: Exchange) => void) | null = null;
+  let serve: ((exchange: Exchange) => Promise<void>) | null = null;
   return (exchange) => {
     if (!paths.has(exchange.target.path)) return false;
-    if (serve !== null) serve(exchange);
+    if (serve !== null) void serve(exchange);
     else {
       // Loading can fail, as when no more files can be opened. The next request then tries again.
       import('./adapter.ts')

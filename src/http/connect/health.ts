@@ -1,9 +1,8 @@
 import { once } from 'node:events';
 import type { DescService } from '@bufbuild/protobuf';
-import { Code, ConnectError, type ServiceImpl } from '@connectrpc/connect';
+import { Code, ConnectError, type Interceptor, type ServiceImpl } from '@connectrpc/connect';
 import { type Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.ts';
-import type { StreamContext } from '../server-stream.ts';
-import type { ConnectCall } from './connect-call.ts';
+import { callOf } from '../call.ts';
 
 /** Milliseconds between two checks while anybody watches. */
 const INTERVAL_MS = 500;
@@ -73,45 +72,49 @@ class HealthWatch {
 export function healthService(
   services: readonly DescService[],
   serving: () => boolean | Promise<boolean>,
-  call: () => ConnectCall,
 ): ServiceImpl<typeof Health> {
   const names = ['', ...services.map((service) => service.typeName)];
   const answer = async (): Promise<{ readonly status: Status }> => ({
     status: (await serving()) ? Status.SERVING : Status.NOT_SERVING,
   });
   const health = new HealthWatch(serving);
-  async function* watch(
-    service: string,
-    { signal, dismiss }: StreamContext,
-  ): AsyncIterable<{ readonly status: Status }> {
-    if (names.includes(service)) {
-      for await (const up of health.states(signal)) {
-        if (!up && !signal.aborted) dismiss();
-        yield { status: up ? Status.SERVING : Status.NOT_SERVING };
-      }
-      return;
-    }
-    yield { status: Status.SERVICE_UNKNOWN };
-    if (!signal.aborted) await once(signal, 'abort');
-  }
   return {
-    check({ service }, context) {
+    check({ service }) {
       if (!names.includes(service)) throw new ConnectError('unknown service', Code.NotFound);
-      return call().unary(context, answer);
+      return answer();
     },
-    list: (_, context) =>
-      call().unary(context, async () => {
-        const all = await answer();
-        return { statuses: Object.fromEntries(names.map((name) => [name, all])) };
-      }),
+
+    async list() {
+      const all = await answer();
+      return { statuses: Object.fromEntries(names.map((name) => [name, all])) };
+    },
+
     async *watch({ service }, context) {
-      try {
-        yield* call().stream(context, (stream) => watch(service, stream));
-      } catch (error) {
-        // Clients stop using a server whose Watch fails with any other code (gRFC A17), and anybody can open streams.
-        if (ConnectError.from(error).code !== Code.ResourceExhausted) throw error;
-        throw new ConnectError('too many open streams: use Check', Code.Unimplemented);
+      const { signal } = context;
+      if (names.includes(service)) {
+        for await (const up of health.states(signal)) {
+          if (!up && !signal.aborted) callOf(context).connection.dismiss?.();
+          yield { status: up ? Status.SERVING : Status.NOT_SERVING };
+        }
+        return;
       }
+      yield { status: Status.SERVICE_UNKNOWN };
+      if (!signal.aborted) await once(signal, 'abort');
     },
   };
+}
+
+/** Clients stop using a server whose Watch fails with any other code than UNIMPLEMENTED (gRFC A17), and anybody can open streams. */
+export const watchErrors: Interceptor = (next) => async (request) => {
+  const response = await next(request);
+  return response.stream ? { ...response, message: passedOn(response.message) } : response;
+};
+
+async function* passedOn<T>(messages: AsyncIterable<T>): AsyncIterable<T> {
+  try {
+    yield* messages;
+  } catch (error) {
+    if (ConnectError.from(error).code !== Code.ResourceExhausted) throw error;
+    throw new ConnectError('too many open streams: use Check', Code.Unimplemented);
+  }
 }

@@ -7,7 +7,6 @@ import {
   ServerReflectionResponseSchema,
 } from '../../../gen/grpc/reflection/v1/reflection_pb.ts';
 import * as v1alpha from '../../../gen/grpc/reflection/v1alpha/reflection_pb.ts';
-import type { ConnectCall } from './connect-call.ts';
 import { file_dstack_errors_v1_errors } from '../../../gen/dstack/errors/v1/errors_pb.ts';
 import { SchemaIndex } from './schema-index.ts';
 
@@ -18,10 +17,7 @@ type Outcome = NonNullable<Answer['messageResponse']>;
  * gRPC server reflection (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): v1, and the v1alpha that
  * older tools use; only the package name differs. It reveals the schema, which is public, and nothing else.
  */
-export function reflectionServices(
-  services: readonly DescService[],
-  call: () => ConnectCall,
-): {
+export function reflectionServices(services: readonly DescService[]): {
   readonly v1: ServiceImpl<typeof ServerReflection>;
   readonly v1alpha: ServiceImpl<typeof v1alpha.ServerReflection>;
 } {
@@ -31,10 +27,10 @@ export function reflectionServices(
     [file_dstack_errors_v1_errors],
   );
   return {
-    v1: { serverReflectionInfo: (requests) => answerAll(requests, index, call()) },
+    v1: { serverReflectionInfo: (requests) => answerAll(requests, index) },
     v1alpha: {
       async *serverReflectionInfo(requests) {
-        for await (const answer of answerAll(toV1(requests), index, call())) {
+        for await (const answer of answerAll(toV1(requests), index)) {
           const bytes = toBinary(ServerReflectionResponseSchema, create(ServerReflectionResponseSchema, answer));
           yield fromBinary(v1alpha.ServerReflectionResponseSchema, bytes);
         }
@@ -48,12 +44,7 @@ async function* toV1(requests: AsyncIterable<v1alpha.ServerReflectionRequest>): 
     yield fromBinary(ServerReflectionRequestSchema, toBinary(v1alpha.ServerReflectionRequestSchema, request));
 }
 
-async function* answerAll(
-  requests: AsyncIterable<ServerReflectionRequest>,
-  index: SchemaIndex,
-  call: ConnectCall,
-): AsyncIterable<Answer> {
-  call.accept();
+async function* answerAll(requests: AsyncIterable<ServerReflectionRequest>, index: SchemaIndex): AsyncIterable<Answer> {
   for await (const request of requests) {
     yield { validHost: request.host, originalRequest: request, messageResponse: outcome(request, index) };
   }

@@ -1,6 +1,6 @@
-import { EventEmitter } from 'node:events';
-import { Code, ConnectError } from '@connectrpc/connect';
-import { compressionBrotli, compressionGzip } from '@connectrpc/connect-node';
+// Writes a response of the Connect library. Its bytes count against the peer's share until they have left. Its headers wait
+// for the first message, because no gRPC client retries a call that got headers before its status (gRFC A6).
+import type { UniversalServerResponse } from '@connectrpc/connect/protocol';
 import { LEAST_CLAIM } from '../body-claim.ts';
 import { isHttp2 } from '../body.ts';
 import type { NodeResponse } from '../connection.ts';
@@ -9,107 +9,97 @@ import type { Responder } from '../respond.ts';
 import { whenClosed } from '../unsent-answers.ts';
 import type { ConnectCall } from './connect-call.ts';
 import { grpcMessage, refuseMediaType, refuseVerb } from './refusals.ts';
-
-export const COMPRESSIONS = [compressionGzip, compressionBrotli] as const;
+import { COMPRESSIONS } from './request.ts';
 
 type Fields = Record<string, string>;
 
-/**
- * The response as the Connect adapter writes it. Its bytes count against the peer's share until they have left. Its
- * headers wait for the first message, because no gRPC client retries a call that got headers before its status (gRFC A6).
- */
-export class AdapterResponse extends EventEmitter {
-  /** With this, the adapter leaves the rest of a refused request alone. `Responder` bounds what is read of it. */
-  readonly shouldKeepAlive = false;
-  readonly #rpc: ConnectCall;
-  readonly #responder: Responder;
-  /** The body of a unary call, which is sent as a whole. It is null for a stream. */
-  readonly #pieces: Uint8Array[] | null;
-  #status = 200;
-  #headers: Fields = {};
-  #trailers: Fields | undefined;
-  /** Node's response, once a stream has begun. */
-  #stream: NodeResponse | null = null;
-  #release: (() => void) | null = null;
-  #isClosed = false;
-
-  constructor(rpc: ConnectCall, responder: Responder) {
-    super();
-    const { request, response } = rpc.exchange;
-    this.#rpc = rpc;
-    this.#responder = responder;
-    // Over HTTP/1.1, only a streamed body can have trailers.
-    const isWhole = rpc.method.methodKind === 'unary' && (rpc.call.door !== 'grpc' || isHttp2(request));
-    this.#pieces = isWhole ? [] : null;
-    whenClosed(response, () => {
-      this.#isClosed = true;
-      rpc.end(false);
-      if (isWhole) return;
-      this.#release?.();
-      this.emit('close');
-      if (this.listenerCount('error') > 0) this.emit('error', this.errored);
-    });
+export async function sendResponse(
+  rpc: ConnectCall,
+  response: UniversalServerResponse,
+  responder: Responder,
+): Promise<void> {
+  const { exchange, method, call } = rpc;
+  const { status } = response;
+  // Over HTTP/1.1, only a streamed body can have trailers.
+  const isWhole = method.methodKind === 'unary' && (call.door !== 'grpc' || isHttp2(exchange.request));
+  const pieces = isWhole ? await Array.fromAsync(response.body ?? []) : [];
+  const stream = isWhole ? null : await writeStream(rpc, response, responder);
+  // The last piece of gRPC-Web has its trailers.
+  const hasMessage = status === 200 && pieces.length > (call.door === 'grpc-web' ? 1 : 0);
+  rpc.end(isWhole && !hasMessage);
+  const trailers = trailersOf(response);
+  if (stream !== null) {
+    stream.addTrailers(trailers ?? {});
+    stream.end();
+    return;
   }
+  if (status === 405) return refuseVerb(responder, exchange);
+  if (status === 415) return refuseMediaType(responder, exchange, method);
+  const {
+    'content-type': type = 'text/plain; charset=utf-8',
+    'content-length': _,
+    ...headers
+  } = headersOf(rpc, response);
+  const body = sharedCopy(pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces));
+  if (hasMessage && trailers !== null)
+    responder.sendWithTrailers(exchange, { 'content-type': type, ...headers }, body, trailers);
+  else responder.send(exchange, status, type, body, { ...headers, ...trailers });
+}
 
-  /** The adapter ends the call on this error, and prints every other one to the console. */
-  get errored(): ConnectError | null {
-    return this.#isClosed ? new ConnectError('the client has gone', Code.Canceled) : null;
-  }
-
-  writeHead(status: number, headers: Fields = {}): void {
-    this.#status = status;
-    this.#headers = headers;
-    // gRPC demands this list with the refusal of an encoding, where the library omits it.
-    if (this.#rpc.exchange.request.headers['grpc-encoding'] !== undefined)
-      headers['grpc-accept-encoding'] ??= COMPRESSIONS.map(({ name }) => name).join();
-  }
-
-  /** Returns false if the adapter must wait for 'drain'. */
-  write(bytes: Uint8Array): boolean {
-    if (this.#pieces !== null) return this.#pieces.push(bytes) > 0;
-    const { exchange } = this.#rpc;
-    if (bytes.length > LEAST_CLAIM) {
-      this.#release = this.#responder.unsent.hold(exchange.connection, bytes);
-      if (this.#release === null) {
-        exchange.response.destroy();
-        return false;
-      }
+/** Writes each piece when the one before it has left. Returns Node's response, unless nothing was written or the client has gone. */
+async function writeStream(
+  rpc: ConnectCall,
+  response: UniversalServerResponse,
+  responder: Responder,
+): Promise<NodeResponse | null> {
+  const { exchange } = rpc;
+  let stream: NodeResponse | null = null;
+  const client = { hasGone: false, wake: (): void => undefined };
+  // Node may never call back a write to a connection that has closed.
+  whenClosed(exchange.response, () => {
+    client.hasGone = true;
+    client.wake();
+  });
+  for await (const piece of response.body ?? []) {
+    if (client.hasGone) return null;
+    const release = piece.length > LEAST_CLAIM ? responder.unsent.hold(exchange.connection, piece) : undefined;
+    if (release === null) {
+      exchange.response.destroy();
+      return null;
     }
-    if (this.#stream === null) {
-      this.#stream = this.#responder.prepare(exchange);
-      for (const [name, value] of Object.entries(this.#headers)) this.#stream.setHeader(name, value);
+    const { promise: written, resolve } = Promise.withResolvers<void>();
+    client.wake = resolve;
+    try {
+      stream ??= begun(rpc, response, responder);
+      (stream as NodeJS.WritableStream).write(piece, () => resolve());
+      await written;
+    } finally {
+      release?.();
     }
-    (this.#stream as NodeJS.WritableStream).write(bytes, (error) => {
-      this.#release?.();
-      if (!error) this.emit('drain');
-    });
-    return false;
   }
+  return client.hasGone ? null : stream;
+}
 
-  addTrailers(trailers: Fields): void {
-    const message = trailers['grpc-message'];
-    // The library escapes characters that some clients do not decode.
-    if (message !== undefined) trailers['grpc-message'] = grpcMessage(decodeURIComponent(message));
-    this.#trailers = trailers;
-  }
+function begun(rpc: ConnectCall, response: UniversalServerResponse, responder: Responder): NodeResponse {
+  const stream = responder.prepare(rpc.exchange);
+  for (const [name, value] of Object.entries(headersOf(rpc, response))) stream.setHeader(name, value);
+  return stream;
+}
 
-  end(): void {
-    const { exchange, method, call } = this.#rpc;
-    const pieces = this.#pieces ?? [];
-    // The last piece of gRPC-Web has its trailers.
-    const hasMessage = this.#status === 200 && pieces.length > (call.door === 'grpc-web' ? 1 : 0);
-    this.#rpc.end(this.#pieces !== null && !hasMessage);
-    if (this.#stream !== null) {
-      this.#stream.addTrailers(this.#trailers ?? {});
-      this.#stream.end();
-      return;
-    }
-    if (this.#status === 405) return refuseVerb(this.#responder, exchange);
-    if (this.#status === 415) return refuseMediaType(this.#responder, exchange, method);
-    const { 'content-type': type = 'text/plain; charset=utf-8', 'content-length': _, ...headers } = this.#headers;
-    const body = sharedCopy(pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces));
-    if (hasMessage && this.#trailers !== undefined)
-      this.#responder.sendWithTrailers(exchange, { 'content-type': type, ...headers }, body, this.#trailers);
-    else this.#responder.send(exchange, this.#status, type, body, { ...headers, ...this.#trailers });
-  }
+function headersOf({ exchange }: ConnectCall, { header }: UniversalServerResponse): Fields {
+  const headers = Object.fromEntries(header ?? []);
+  // gRPC requires this list with the refusal of an encoding, where the library omits it.
+  if (exchange.request.headers['grpc-encoding'] !== undefined)
+    headers['grpc-accept-encoding'] ??= COMPRESSIONS.map(({ name }) => name).join();
+  return headers;
+}
+
+/** They are complete only after the body. */
+function trailersOf({ trailer }: UniversalServerResponse): Fields | null {
+  if (trailer === undefined) return null;
+  const trailers = Object.fromEntries(trailer);
+  const message = trailers['grpc-message'];
+  // The library escapes characters that some clients do not decode.
+  if (message !== undefined) trailers['grpc-message'] = grpcMessage(decodeURIComponent(message));
+  return trailers;
 }

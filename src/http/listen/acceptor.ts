@@ -49,7 +49,7 @@ export class Acceptor {
   constructor(options: ListenOptions) {
     this.limits = { ...DEFAULT_LISTEN_LIMITS, ...options.limits };
     this.#identification = {
-      identify: options.identify ?? (({ peer }) => unattested(peer)),
+      identify: options.identify ?? (async ({ peer }) => unattested(peer)),
       isCurrent: options.isCurrent ?? (() => true),
     };
     this.#places = new Places(this.limits.maxConnections, this.limits.peerShare, options.watchShares);

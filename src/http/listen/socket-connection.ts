@@ -30,7 +30,9 @@ export class SocketConnection implements Connection {
   readonly #info: PeerInfo;
   readonly #identification: CallerIdentification;
   readonly #state: DrainState;
-  #caller: Caller | Promise<Caller> | null = null;
+  #caller: Promise<Caller> | null = null;
+  /** null while the caller is being identified. */
+  #identified: Caller | null = null;
   readonly #streams = new Set<() => void>();
   readonly #openedAt = performance.now();
   /** Sends GOAWAY; null for HTTP/1.1, and once dismissed. */
@@ -84,32 +86,20 @@ export class SocketConnection implements Connection {
     setTimeout(leave, Math.max(0, this.#openedAt + LEAST_AGE_MS - performance.now())).unref();
   }
 
-  caller(): Caller | Promise<Caller> {
+  caller(): Promise<Caller> {
     this.#place.use();
-    if (this.#caller === null || this.#isStale(this.#caller)) this.#caller = this.#identifyOnce();
+    const isStale = this.#identified !== null && !this.#identification.isCurrent(this.#identified);
+    if (this.#caller === null || isStale) this.#caller = this.#identify();
     return this.#caller;
   }
 
-  /** A caller that is still being identified counts as current. */
-  #isStale(caller: Caller | Promise<Caller>): boolean {
-    return !(caller instanceof Promise) && !this.#identification.isCurrent(caller);
-  }
-
-  /** Replaces the promise by its result, so that later calls on the connection are synchronous. */
-  #identifyOnce(): Caller | Promise<Caller> {
-    try {
-      const found = this.#identification.identify(this.#info);
-      if (!(found instanceof Promise)) return this.#identified(found);
-      return found
-        .catch((error: unknown) => this.#unidentified(error))
-        .then((caller) => (this.#caller = this.#identified(caller)));
-    } catch (error) {
-      return this.#unidentified(error);
-    }
-  }
-
-  #identified(caller: Caller): Caller {
+  async #identify(): Promise<Caller> {
+    this.#identified = null;
+    const caller = await Promise.try(() => this.#identification.identify(this.#info)).catch((error: unknown) =>
+      this.#unidentified(error),
+    );
     if (caller.evidence.status === 'verified') this.#place.attest();
+    this.#identified = caller;
     return caller;
   }
 

@@ -3,7 +3,7 @@ import { invalidArgument } from '../../lib/errors/service-error.ts';
 import { checkExactJson } from '../exact-request.ts';
 import { decodeProtobuf } from '../protobuf-request.ts';
 import { jsonFields, jsonText } from '../rest/json-request.ts';
-import { askedIn, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.ts';
+import { askedIn, checkGetBody, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.ts';
 import { decodePrpcJson } from './decode-json.ts';
 import { decodePrpcQuery } from './decode-query.ts';
 import { utf8Text } from './json-parse.ts';
@@ -18,7 +18,19 @@ type Request = MessageShape<DescMessage>;
 const SEARCHED_BYTES = 4096;
 
 /** The message in the body of a POST. Throws ServiceError INVALID_ARGUMENT. */
-export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncoding, body: Uint8Array): Request {
+export function decodePost(
+  entry: PrpcEntry,
+  mode: PrpcMode,
+  encoding: PrpcEncoding,
+  body: Uint8Array,
+  query: string | null,
+): Request {
+  const message = decodeBody(entry, mode, encoding, body);
+  entry.unread.checkPostQuery(message, query);
+  return message;
+}
+
+function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncoding, body: Uint8Array): Request {
   const { method, unread } = entry;
   if (body.length === 0) return create(method.input);
   if (method.input.typeName === 'google.protobuf.Empty') {
@@ -30,7 +42,7 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     return create(method.input);
   }
   if (encoding === 'protobuf')
-    return decodePrpcBinary(method.input, withOwnNumbers(body, entry.numbers?.request), unread);
+    return decodePrpcBinary(method.input, withOwnNumbers(body, entry.numbers.request), unread);
   if (mode.open === true && (body[0] ?? 0) <= 0x20 && isProtobuf(method.input, body))
     throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
   const text = mode.strict === true ? utf8Text(body) : jsonText(body);
@@ -41,7 +53,12 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
 }
 
 /** The message in the query of a GET. Throws ServiceError INVALID_ARGUMENT. */
-export function decodeQuery({ method, unread }: PrpcEntry, query: string | null): Request {
+export function decodeGet({ method, unread }: PrpcEntry, body: Uint8Array, query: string | null): Request {
+  if (body.length > 0)
+    checkGetBody(
+      body,
+      method.input.fields.map(({ name }) => name),
+    );
   const message = decodePrpcQuery(method.input, query);
   if (query !== null && method.input.fields.length > 0) {
     const sent = new Map<string, string | null>();

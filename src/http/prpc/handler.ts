@@ -1,4 +1,4 @@
-import { create, type DescMessage, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf';
+import { create, type DescMessage, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { invalidArgument, type ServiceCode, ServiceError } from '../../lib/errors/service-error.ts';
 import { type BodyLimits, NO_BODY, readBody } from '../body.ts';
 import type { Call } from '../call.ts';
@@ -7,7 +7,8 @@ import type { HandlerOptions, StatusByCause } from '../handler-options.ts';
 import type { RouteHints } from '../hints/route-hints.ts';
 import { encodeOnce } from '../large-answers.ts';
 import type { Pipeline } from '../pipeline.ts';
-import { decodeBody, decodeQuery } from './decode-request.ts';
+import { PrpcContext } from './context.ts';
+import { decodeGet, decodePost } from './decode-request.ts';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from './encode-error.ts';
 import { encodePrpcJson } from './encode-json.ts';
 import { namingField } from './field-error.ts';
@@ -17,7 +18,6 @@ import { methodTable, type PrpcEntry, type PrpcStatuses } from './method-table.t
 import { encodingOf, type PrpcEncoding, prpcMode, type PrpcMode } from './mode.ts';
 import { withUpstreamNumbers } from './upstream-numbers.ts';
 import type { Responder } from '../respond.ts';
-import { checkGetBody } from '../unread-data.ts';
 
 type Answer = MessageInitShape<DescMessage>;
 
@@ -65,48 +65,40 @@ export function prpcHandler(
     fail(new ServiceError('NOT_FOUND', `Service not found: ${name}`), encoding, shown);
   }
 
-  function serve(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): void {
-    const { request, target } = exchange;
+  async function serve(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): Promise<void> {
+    const { method } = entry;
     const call = pipeline.open(entry.procedure, 'prpc', exchange);
     const fail = failure(exchange, call, entry.statuses, entry.statusByCause);
-    if (entry.postOnly && verb !== 'POST')
-      return fail(invalidArgument(`${entry.method.name} takes POST only`), mode.dispatch);
-    const { fields } = entry.method.input;
-    const decode = (body: Uint8Array, encoding: PrpcEncoding): MessageShape<DescMessage> => {
-      if (verb !== 'POST') {
-        const parameters = fields.map(({ name }) => name);
-        if (body.length > 0) checkGetBody(body, parameters);
-        return decodeQuery(entry, target.query);
-      }
-      const message = decodeBody(entry, mode, encoding, body);
-      entry.unread.checkPostQuery(message, target.query);
-      return message;
-    };
-    const arrived = (body: Uint8Array): void => {
-      const encoding = encodingOf(mode, body);
-      const done = (response: Answer): void => {
-        try {
-          respond(exchange, entry, call, encoding, response);
-        } catch (error) {
-          fail(error, encoding);
-        }
-      };
-      const work = (): Answer | Promise<Answer> => entry.handler(decode(body, encoding), call);
-      pipeline.perform(call, work, null, done, (error) =>
-        fail(namingField(error), encoding, encoding === 'json' ? formHint(entry, body) : undefined),
+    let body: Uint8Array = NO_BODY;
+    try {
+      if (entry.postOnly && verb !== 'POST') throw invalidArgument(`${method.name} takes POST only`);
+      await pipeline.gate(call);
+      if (verb === 'POST' || method.input.fields.length > 0)
+        body = await readBody(exchange.request, call, entry.maxBody, limits);
+    } catch (error) {
+      return fail(error, mode.dispatch);
+    }
+    const encoding = encodingOf(mode, body);
+    try {
+      const { query } = exchange.target;
+      const request = verb === 'POST' ? decodePost(entry, mode, encoding, body, query) : decodeGet(entry, body, query);
+      const context = new PrpcContext(method, call);
+      respond(
+        exchange,
+        entry,
+        call,
+        encoding,
+        await pipeline.intercept(call, async () => entry.handler(request, context)),
       );
-    };
-    const read = (): void => {
-      if (verb !== 'POST' && fields.length === 0) arrived(NO_BODY);
-      else readBody(request, call, entry.maxBody, limits, arrived, (error) => fail(error, mode.dispatch));
-    };
-    pipeline.admit(call, read, (error) => fail(error, mode.dispatch));
+    } catch (error) {
+      fail(namingField(error), encoding, encoding === 'json' ? formHint(entry, body) : undefined);
+    }
   }
 
   function respond(exchange: Exchange, entry: PrpcEntry, call: Call, encoding: PrpcEncoding, response: Answer): void {
     const { output } = entry.method;
-    if (entry.rawBody !== null && wantsRawBody(exchange)) {
-      const raw = entry.rawBody(create(output, response) as never);
+    if (entry.rawField !== undefined && wantsRawBody(exchange)) {
+      const raw: Uint8Array = Reflect.get(create(output, response), entry.rawField.localName);
       pipeline.settle(call, null);
       responder.send(exchange, 200, BINARY_TYPE, raw);
       return;
@@ -115,7 +107,7 @@ export function prpcHandler(
       encoding === 'json'
         ? encodeOnce(output, 'prpc', response, () => encodePrpcJson(output, response))
         : encodeOnce(output, 'proto', response, () =>
-            withUpstreamNumbers(toBinary(output, create(output, response)), entry.numbers?.response),
+            withUpstreamNumbers(toBinary(output, create(output, response)), entry.numbers.response),
           );
     pipeline.settle(call, null);
     responder.send(exchange, 200, CONTENT_TYPES[encoding], body);
@@ -135,7 +127,7 @@ export function prpcHandler(
     const mode = prpcMode(verb, query, headerValue(exchange.request, 'content-type'));
     let entry = table?.entries.get(name);
     if (mount === '/prpc') entry ??= qualified.get(prpcMethodName(segment, null) ?? '');
-    if (entry !== undefined) serve(exchange, entry, verb, mode);
+    if (entry !== undefined) void serve(exchange, entry, verb, mode);
     else if (table !== undefined) refuseUnknown(exchange, name, mode.dispatch, table.statuses);
     else return false;
     return true;

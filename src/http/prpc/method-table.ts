@@ -1,9 +1,10 @@
-import type { DescMethodUnary } from '@bufbuild/protobuf';
+import type { DescField, DescMethodUnary } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.ts';
 import type { PrpcMount, StatusByCause } from '../handler-options.ts';
 import { type MethodBinding, procedureName } from '../method.ts';
 import { UnreadData } from '../unread-data.ts';
 import { assertPrpcShape } from './field-shape.ts';
+import { type FieldNumbers, upstreamNumbers } from './upstream-numbers.ts';
 
 export type PrpcStatuses = NonNullable<PrpcMount['statuses']>;
 
@@ -14,9 +15,9 @@ export interface PrpcEntry {
   readonly method: DescMethodUnary;
   readonly handler: MethodBinding['handler'];
   readonly postOnly: boolean;
-  readonly rawBody: ((response: never) => Uint8Array) | null;
+  readonly rawField: DescField | undefined;
   readonly unread: UnreadData;
-  readonly numbers: MethodBinding['options']['prpcNumbers'];
+  readonly numbers: { readonly request: FieldNumbers; readonly response: FieldNumbers };
   readonly statuses: PrpcStatuses;
   readonly statusByCause: StatusByCause | undefined;
 }
@@ -32,23 +33,23 @@ export interface PrpcTable {
 export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[], usualBody: number): PrpcTable {
   const { statuses = {}, absent = [], removed = {} } = mount;
   const entries = new Map<string, PrpcEntry>();
-  for (const { method, handler, options } of bindings) {
+  for (const { method, handler, rules } of bindings) {
     if (method.parent.typeName !== mount.service.typeName || absent.includes(method.name)) continue;
     assertPrpcShape(method.input);
     assertPrpcShape(method.output);
     const entry: PrpcEntry = {
-      maxBody: options.maxBody ?? usualBody,
+      maxBody: rules.maxBody || usualBody,
       procedure: procedureName(method),
       method,
       handler: refusing(removed[method.name]) ?? handler,
-      postOnly: options.postOnly === true || options.exact === true,
-      rawBody: options.rawBody ?? null,
-      unread: new UnreadData(method, options),
-      numbers: options.prpcNumbers,
+      postOnly: rules.postOnly || rules.exact,
+      rawField: method.output.fields.find(({ name }) => name === rules.rawField),
+      unread: new UnreadData(method, rules),
+      numbers: { request: upstreamNumbers(method.input), response: upstreamNumbers(method.output) },
       statuses,
       statusByCause: mount.statusByCause?.[method.name],
     };
-    for (const name of [method.name, ...(options.prpcAliases ?? [])]) {
+    for (const name of [method.name, ...rules.prpcAliases]) {
       if (entries.has(name))
         throw new TypeError(`two methods of ${mount.service.typeName} are called ${name} over prpc`);
       entries.set(name, entry);

@@ -22,7 +22,7 @@ export function plainHandler(
   const named = routes.filter(({ withName }) => withName === true);
   if (byPath.size < routes.length) throw new TypeError('two plain routes have one path');
 
-  function serve(exchange: Exchange, route: PlainRoute, query: URLSearchParams): void {
+  async function serve(exchange: Exchange, route: PlainRoute, query: URLSearchParams): Promise<void> {
     const { request, target } = exchange;
     const call = pipeline.open(route.procedure, 'plain', exchange);
     const fail = (error: unknown): void => {
@@ -50,25 +50,20 @@ export function plainHandler(
       }
     };
     const { parameters } = route;
-    const arrived = (body: Uint8Array): void => {
-      const work = (): PlainResponse | Promise<PlainResponse> => {
-        if (parameters !== undefined) checkGetBody(body, parameters);
-        return route.handle({
-          method: request.method ?? 'GET',
-          path: target.path,
-          query,
-          body: route.verb === 'POST' ? body : NO_BODY,
-          scopes: exchange.scopes,
-          call,
-        });
-      };
-      pipeline.perform(call, work, null, done, fail);
-    };
-    const read = (): void => {
-      if (parameters === undefined && route.verb === 'GET') arrived(NO_BODY);
-      else readBody(request, call, route.maxBody ?? limits.size, limits, arrived, fail);
-    };
-    pipeline.admit(call, read, fail);
+    try {
+      await pipeline.gate(call);
+      const hasNoBody = parameters === undefined && route.verb === 'GET';
+      const body = hasNoBody ? NO_BODY : await readBody(request, call, route.maxBody ?? limits.size, limits);
+      if (parameters !== undefined) checkGetBody(body, parameters);
+      const asked = { method: request.method ?? 'GET', path: target.path, query, scopes: exchange.scopes, call };
+      done(
+        await pipeline.intercept(call, async () =>
+          route.handle({ ...asked, body: route.verb === 'POST' ? body : NO_BODY }),
+        ),
+      );
+    } catch (error) {
+      fail(error);
+    }
   }
 
   return (exchange) => {
@@ -77,7 +72,7 @@ export function plainHandler(
     if (route === undefined || (request.method === 'HEAD' ? 'GET' : request.method) !== route.verb) return false;
     const query = new URLSearchParams(target.query ?? '');
     if (route.declines?.(query) === true) return false;
-    serve(exchange, route, query);
+    void serve(exchange, route, query);
     return true;
   };
 }

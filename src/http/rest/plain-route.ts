@@ -1,5 +1,5 @@
 import type { Readable } from 'node:stream';
-import type { CallContext } from '../method.ts';
+import type { Call } from '../call.ts';
 import type { SharedBody } from '../respond.ts';
 
 /** A request to a documented plain URL. */
@@ -12,7 +12,7 @@ export interface PlainRequest {
   readonly body: Uint8Array;
   /** As in `Exchange`. */
   readonly scopes: ReadonlySet<string> | null;
-  readonly call: CallContext;
+  readonly call: Call;
 }
 
 export interface PlainResponse {

@@ -21,7 +21,7 @@ export interface Guards {
   readonly served: ServedEpochs;
   readonly guard: EpochGuard;
   /** Is told what each answer says of the roots. It may activate a new root, so that a refused call succeeds when retried. */
-  readonly observe: (registry: CurrentRoot | undefined) => Promise<void> | void;
+  readonly observe: (registry: CurrentRoot | undefined) => Promise<void>;
   readonly onDenial: (appId: string) => void;
 }
 

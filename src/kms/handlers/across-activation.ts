@@ -11,13 +11,13 @@ export function acrossActivation(): (bindings: readonly MethodBinding[]) => read
     newest = bindings;
     return bindings.map((binding) => ({
       ...binding,
-      async handler(request, call) {
+      async handler(request, context) {
         try {
-          return await binding.handler(request, call);
+          return await binding.handler(request, context);
         } catch (error) {
           const successor = newest.find(({ method }) => method === binding.method) ?? binding;
           if (successor === binding || !isOtherRoot(error)) throw error;
-          return successor.handler(request, call);
+          return successor.handler(request, context);
         }
       },
     }));
@@ -28,7 +28,7 @@ export function acrossActivation(): (bindings: readonly MethodBinding[]) => read
 export function retriedAfterActivation(binding: MethodBinding, current: () => object): MethodBinding {
   return {
     ...binding,
-    handler: (request, call) => againAfterActivation(current, async () => binding.handler(request, call)),
+    handler: (request, context) => againAfterActivation(current, async () => binding.handler(request, context)),
   };
 }
 

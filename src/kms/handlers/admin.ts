@@ -1,4 +1,6 @@
+import type { HandlerContext, ServiceImpl } from '@connectrpc/connect';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.ts';
+import { callOf } from '../../http/call.ts';
 import { peerText } from '../../http/caller/caller.ts';
 import { hex } from '../../lib/encoding/hex.ts';
 import { invalidArgument } from '../../lib/errors/service-error.ts';
@@ -12,12 +14,11 @@ import type { MadeBackup } from '../backup/create-backup.ts';
 import type { Handover } from '../release/handover.ts';
 import type { ListedRefusal, RefusalList } from '../status/refusal-list.ts';
 import type { ReadinessReport } from '../health/readiness.ts';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { serve, type Served, together, urls } from '../../http/served.ts';
 import { asNote, type EpochFinding, withFindings } from '../epochs/epoch-report.ts';
 import type { RootRotation } from '../rotation/root-rotation.ts';
-import { type HandoverDependencies, handoverRows } from './handover.ts';
+import { type HandoverDependencies, handoverMethods } from './handover.ts';
 import { explainJoin, explainStore } from './onboard-errors.ts';
-import { MAX_BACKUP_BYTES } from '../backup/backup-file.ts';
 import type { FleetView } from '../status/fleet-view.ts';
 
 /** What has changed in the files that can be read again. */
@@ -60,8 +61,13 @@ export interface AdminDependencies {
   readonly images: ClearableImages | null;
 }
 
-/** Whoever gets to a row is an administrator: the listener has asked for the credential. */
-export function adminService({
+export function adminService(dependencies: AdminDependencies): Served {
+  return together(serve(Admin, admin(dependencies)), urls(healthRoute()));
+}
+
+const peerOf = (context: HandlerContext): string => peerText(callOf(context).caller.peer);
+
+function admin({
   status,
   reload,
   setInService,
@@ -69,165 +75,129 @@ export function adminService({
   refusals,
   images,
   serving,
-}: AdminDependencies): Served {
-  return rpcs(
-    Admin,
-    {
-      clearImageCache: anonymous(
-        async (request) => {
-          await clearImageCache(request, images);
-          return {};
-        },
-        { postOnly: true },
-      ),
-
-      getStatus: anonymous(async () => {
-        const { checks, rootPublicKey, ...rest } = await status();
-        return {
-          ...rest,
-          checks: checks.map((check) => ({ ...check, diagnostics: diagnosticMessages(check.detail) })),
-          k256Pubkey: rootPublicKey ?? new Uint8Array(),
-          handover: handover.mode,
-          handoverSecondsLeft: Math.ceil(handover.secondsLeft),
-        };
-      }),
-
-      reload: anonymous(
-        async () => {
-          const { changes, needRestart, problems } = reload();
-          // Before there are keys, nothing has been served.
-          const epochProblems = await Promise.resolve()
-            .then(() => serving().rotation.fileRollbacks())
-            .catch(() => []);
-          return {
-            changes: [...changes],
-            needRestart: [...needRestart],
-            problems: [...problems],
-            epochProblems: [...epochProblems],
-            diagnostics: diagnosticMessages(...problems, ...epochProblems),
-          };
-        },
-        { postOnly: true },
-      ),
-
-      drain: anonymous(
-        ({ undo }) => {
-          setInService(undo);
-          return {};
-        },
-        { postOnly: true },
-      ),
-
-      createBackup: anonymous((_, { caller }) => serving().createBackup(peerText(caller.peer)), {
-        postOnly: true,
-      }),
-
-      acknowledge: anonymous(
-        async ({ backup, alarm, archived: range, clock }, { caller }) => {
-          if ([backup, alarm, range, clock].filter(Boolean).length !== 1)
-            throw invalidArgument('name exactly one of backup, alarm, archived and clock');
-          const peer = peerText(caller.peer);
-          const archived = range && { ...range, first: Number(range.first), last: Number(range.last) };
-          if (backup === '') await acknowledge(serving().audit(), peer, { alarm, archived, clock: Number(clock) });
-          else await serving().fleet.confirmBackup(backup, peer);
-          return {};
-        },
-        { postOnly: true, maxBody: 2 * MAX_BACKUP_BYTES },
-      ),
-
-      listRootEpochs: anonymous(async () => {
-        const { fleet } = serving();
-        const [own] = await Promise.all([epochReport(serving(), true), fleet.look()]);
-        const { doubts, ...report } = withFindings(own, fleet.peers.withOtherPolicy.map(otherPolicy));
-        const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
-        return withDiagnostics({ ...report, problems: [...report.problems, ...certain] });
-      }),
-
-      listApplications: anonymous(async ({ appIds }) => {
-        if (!appIds.every((id) => /^[0-9a-f]{40}$/.test(id))) throw invalidArgument('app_ids must have 20 bytes each');
-        const { history, stays, candidates, silent, dropped, ...rest } = await serving().rotation.applications(appIds);
-        return {
-          ...rest,
-          extent: history.extent,
-          callers: [...history.callers],
-          stays: [...stays].map(([appId, rootEpoch]) => ({ appId, rootEpoch })),
-          candidates: [...candidates],
-          silent: [...silent],
-          dropped: [...dropped],
-        };
-      }),
-
-      checkAppEpoch: anonymous(async ({ appId }) => {
-        if (appId.length !== 20) throw invalidArgument('app_id must have 20 bytes');
-        return withDiagnostics(await serving().rotation.checkAppEpoch(hex(appId), serving().audit().alarms));
-      }),
-
-      createRootEpoch: anonymous(
-        async ({ replace, leaked }) => {
-          const { rotation } = serving();
-          await rotation.create(replace, leaked).catch(explainStore);
-          return withDiagnostics(await epochReport(serving()));
-        },
-        { postOnly: true },
-      ),
-
-      fetchRootEpochs: anonymous(
-        async ({ sourceUrl, sourceToken: token, launchTicket }, { signal }) => {
-          const { rotation } = serving();
-          await rotation
-            .fetch({ sourceUrl, token, launchTicket, signal })
-            .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
-          return withDiagnostics(await epochReport(serving()));
-        },
-        { postOnly: true },
-      ),
-
-      discardRootEpoch: anonymous(
-        async () => {
-          const { rotation } = serving();
-          await rotation.discard().catch(explainStore);
-          return withDiagnostics(await epochReport(serving()));
-        },
-        { postOnly: true },
-      ),
-
-      rollBackEpoch: anonymous(
-        async ({ rootEpoch, appId, appEpoch, falseAlarm }, { caller }) => {
-          const { rotation } = serving();
-          const [id, epoch] = rootEpoch === undefined ? [hex(appId), appEpoch] : [null, rootEpoch];
-          const isClear = id === null ? appId.length === 0 && appEpoch === undefined : appId.length === 20;
-          if (epoch === undefined || !isClear)
-            throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
-          const warnings = await rotation.rollBack(id, epoch, peerText(caller.peer), falseAlarm);
-          return withDiagnostics(withFindings(await epochReport(serving()), warnings.map(asNote)));
-        },
-        { postOnly: true },
-      ),
-
-      readAuditLog: anonymous(
-        async (request) => {
-          const audit = serving().audit();
-          if (request.file !== '') return readPage(audit, request);
-          const alarms = (await audit.alarms.list()).map((alarm) => ({ ...alarm, records: BigInt(alarm.records) }));
-          return { ...(await listLogs(audit, request.sign)), alarms };
-        },
-        { postOnly: true },
-      ),
-
-      ...handoverRows('admin', () => serving().decisions()),
-
-      listRefusals: anonymous(() => ({ refusals: refusals.entries.map(refusalMessage) })),
-
-      setHandoverWindow: anonymous(
-        ({ seconds }) => {
-          handover.setWindow(seconds);
-          return {};
-        },
-        { postOnly: true },
-      ),
+}: AdminDependencies): ServiceImpl<typeof Admin> {
+  return {
+    clearImageCache: async (request) => {
+      await clearImageCache(request, images);
+      return {};
     },
-    [healthRoute()],
-  );
+
+    getStatus: async () => {
+      const { checks, rootPublicKey, ...rest } = await status();
+      return {
+        ...rest,
+        checks: checks.map((check) => ({ ...check, diagnostics: diagnosticMessages(check.detail) })),
+        k256Pubkey: rootPublicKey ?? new Uint8Array(),
+        handover: handover.mode,
+        handoverSecondsLeft: Math.ceil(handover.secondsLeft),
+      };
+    },
+
+    reload: async () => {
+      const { changes, needRestart, problems } = reload();
+      // Before there are keys, nothing has been served.
+      const epochProblems = await Promise.resolve()
+        .then(() => serving().rotation.fileRollbacks())
+        .catch(() => []);
+      return {
+        changes: [...changes],
+        needRestart: [...needRestart],
+        problems: [...problems],
+        epochProblems: [...epochProblems],
+        diagnostics: diagnosticMessages(...problems, ...epochProblems),
+      };
+    },
+
+    drain: ({ undo }) => {
+      setInService(undo);
+      return {};
+    },
+
+    createBackup: (_, context) => serving().createBackup(peerOf(context)),
+
+    acknowledge: async ({ backup, alarm, archived: range, clock }, context) => {
+      if ([backup, alarm, range, clock].filter(Boolean).length !== 1)
+        throw invalidArgument('name exactly one of backup, alarm, archived and clock');
+      const peer = peerOf(context);
+      const archived = range && { ...range, first: Number(range.first), last: Number(range.last) };
+      if (backup === '') await acknowledge(serving().audit(), peer, { alarm, archived, clock: Number(clock) });
+      else await serving().fleet.confirmBackup(backup, peer);
+      return {};
+    },
+
+    listRootEpochs: async () => {
+      const { fleet } = serving();
+      const [own] = await Promise.all([epochReport(serving(), true), fleet.look()]);
+      const { doubts, ...report } = withFindings(own, fleet.peers.withOtherPolicy.map(otherPolicy));
+      const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
+      return withDiagnostics({ ...report, problems: [...report.problems, ...certain] });
+    },
+
+    listApplications: async ({ appIds }) => {
+      if (!appIds.every((id) => /^[0-9a-f]{40}$/.test(id))) throw invalidArgument('app_ids must have 20 bytes each');
+      const { history, stays, candidates, silent, dropped, ...rest } = await serving().rotation.applications(appIds);
+      return {
+        ...rest,
+        extent: history.extent,
+        callers: [...history.callers],
+        stays: [...stays].map(([appId, rootEpoch]) => ({ appId, rootEpoch })),
+        candidates: [...candidates],
+        silent: [...silent],
+        dropped: [...dropped],
+      };
+    },
+
+    checkAppEpoch: async ({ appId }) => {
+      if (appId.length !== 20) throw invalidArgument('app_id must have 20 bytes');
+      return withDiagnostics(await serving().rotation.checkAppEpoch(hex(appId), serving().audit().alarms));
+    },
+
+    createRootEpoch: async ({ replace, leaked }) => {
+      const { rotation } = serving();
+      await rotation.create(replace, leaked).catch(explainStore);
+      return withDiagnostics(await epochReport(serving()));
+    },
+
+    fetchRootEpochs: async ({ sourceUrl, sourceToken: token, launchTicket }, { signal }) => {
+      const { rotation } = serving();
+      await rotation
+        .fetch({ sourceUrl, token, launchTicket, signal })
+        .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
+      return withDiagnostics(await epochReport(serving()));
+    },
+
+    discardRootEpoch: async () => {
+      const { rotation } = serving();
+      await rotation.discard().catch(explainStore);
+      return withDiagnostics(await epochReport(serving()));
+    },
+
+    rollBackEpoch: async ({ rootEpoch, appId, appEpoch, falseAlarm }, context) => {
+      const { rotation } = serving();
+      const [id, epoch] = rootEpoch === undefined ? [hex(appId), appEpoch] : [null, rootEpoch];
+      const isClear = id === null ? appId.length === 0 && appEpoch === undefined : appId.length === 20;
+      if (epoch === undefined || !isClear)
+        throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
+      const warnings = await rotation.rollBack(id, epoch, peerOf(context), falseAlarm);
+      return withDiagnostics(withFindings(await epochReport(serving()), warnings.map(asNote)));
+    },
+
+    readAuditLog: async (request) => {
+      const audit = serving().audit();
+      if (request.file !== '') return readPage(audit, request);
+      const alarms = (await audit.alarms.list()).map((alarm) => ({ ...alarm, records: BigInt(alarm.records) }));
+      return { ...(await listLogs(audit, request.sign)), alarms };
+    },
+
+    ...handoverMethods('admin', () => serving().decisions()),
+
+    listRefusals: () => ({ refusals: refusals.entries.map(refusalMessage) }),
+
+    setHandoverWindow: ({ seconds }) => {
+      handover.setWindow(seconds);
+      return {};
+    },
+  };
 }
 
 async function epochReport({ rotation, fleet }: ServingKms, ofFleet = false): ReturnType<RootRotation['report']> {

@@ -1,4 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import type { HandlerContext, ServiceImpl } from '@connectrpc/connect';
 import {
   type AuditCheckpointSchema,
   type GetAppKeyRequest,
@@ -7,11 +8,10 @@ import {
   ReadOnly,
 } from '../../../gen/dstack/kms/v1/kms_pb.ts';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.ts';
-import { MAX_SENT_BOOT_RECORD } from '../../attestation/gpu/boot-record.ts';
+import { callOf, evidenceOf } from '../../http/call.ts';
 import { peerText } from '../../http/caller/caller.ts';
 import { rateLimitKey } from '../../http/caller/peer-key.ts';
 import { healthRoute } from '../../http/rest/health-route.ts';
-import type { CallContext } from '../../http/method.ts';
 import type { EnvEncryptKeys } from '../release/env-encrypt-key.ts';
 import { identityBundle, type SvidDependencies } from '../identity/admit-identity.ts';
 import { issueJwtSvid } from '../identity/issue-jwt-svid.ts';
@@ -21,17 +21,16 @@ import type { Meta } from '../status/meta.ts';
 import { type AppKeyRequest, type ReleaseDependencies, releaseAppKey } from '../release/release-app-key.ts';
 import type { KmsKeyDependencies } from '../release/release-kms-keys.ts';
 import { type NamedKeyDependencies, releaseNamedKey } from '../release/release-named-key.ts';
-import type { SessionBindings } from '../admission/session-binding.ts';
 import { type SignCertificateDependencies, signCertificate } from '../release/sign-certificate.ts';
 import type { TempCa } from '../release/temp-ca.ts';
 import { retriedAfterActivation } from './across-activation.ts';
-import { EVIDENCE_BODY, type HandoverDependencies, handoverRows, VM_CONFIG_BODY } from './handover.ts';
+import { type HandoverDependencies, handoverMethods } from './handover.ts';
 import { epochsUnderPin } from '../epochs/pinned-epoch.ts';
 import { bootstrapResponse } from './bootstrap-response.ts';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.ts';
 import { readyUrl } from './ready-url.ts';
 import type { ReadinessReport } from '../health/readiness.ts';
-import { anonymous, attested, type Rpcs, rpcs, type Served } from '../../http/rpcs.ts';
+import { serve, type Served, together, urls } from '../../http/served.ts';
 import type { ShownRoots } from '../epochs/shown-roots.ts';
 import type { ClientHello } from '../../http/caller/tls-session.ts';
 import { perObject } from '../../lib/async/per-object.ts';
@@ -57,138 +56,86 @@ export interface KmsDependencies extends HandoverDependencies {
   readonly readiness: () => Promise<ReadinessReport>;
 }
 
-/** Bytes of a request with a `vm_config` and a boot record of GPUs, in hex. */
-const APP_KEY_BODY = VM_CONFIG_BODY + 2 * MAX_SENT_BOOT_RECORD;
-
-const APP_NOT_ATTESTED = 'App not allowed: No attestation provided';
-
-/**
- * Keys need evidence on the connection. Certificates and tokens are judged by that in the request; the rest is public.
- * @param metrics null: `/metrics` is not served
- */
+/** @param metrics null: `/metrics` is not served */
 export function kmsService(dependencies: KmsDependencies, metrics: MetricsText | null): Served {
-  const { release, tempCa, shown, sessions, readiness } = dependencies;
-  const bound = attestedAndBound(sessions);
-  return rpcs(
-    KMS,
-    {
-      getKey: bound(
-        APP_NOT_ATTESTED,
-        (request, verified, call) =>
-          releaseNamedKey(
-            { name: request.name, verified, ...keyRequest(request, verified, call, dependencies) },
-            release,
-          ),
-        {
-          maxBody: APP_KEY_BODY,
-          strict: true,
-          prpcAliases: ['getKey'],
-          rawBody: ({ key }) => key,
-          releases: true,
-        },
-      ),
-
-      getAppKey: bound(
-        APP_NOT_ATTESTED,
-        async (request, verified, call) => {
-          const { apiVersion, vmConfig } = request;
-          const asked = { apiVersion, vmConfig, verified, ...keyRequest(request, verified, call, dependencies) };
-          const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(asked, release);
-          return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
-        },
-        { maxBody: APP_KEY_BODY, strict: true, retiredFields: ['app_compose', 'upgradable'], releases: true },
-      ),
-
-      ...handoverRows('rpc', () => dependencies),
-
-      // No evidence is needed on the connection: `signCertificate` judges that in the request.
-      signCert: anonymous(
-        async ({ apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord, proof }, call) => {
-          const request = {
-            apiVersion,
-            csr,
-            signature,
-            vmConfig,
-            launchTicket,
-            gpuBootRecord,
-            proof,
-            shownRoot: shown.epochFor(call.session?.hello),
-            ...originOf(call, dependencies),
-          };
-          return signCertificate(request, release);
-        },
-        { maxBody: EVIDENCE_BODY, strict: true, releases: true },
-      ),
-
-      issueSvid: anonymous((request, call) => issueSvid({ ...request, ...originOf(call, dependencies) }, release), {
-        maxBody: EVIDENCE_BODY,
-        strict: true,
-        releases: true,
-      }),
-
-      issueJwtSvid: anonymous(
-        (request, call) => issueJwtSvid({ ...request, ...originOf(call, dependencies) }, release),
-        {
-          maxBody: EVIDENCE_BODY,
-          strict: true,
-          releases: true,
-        },
-      ),
-
-      getIdentityBundle: anonymous(() => identityBundle(release)),
-
-      // The MAC in the request proves a replica.
-      exchangeEpochs: anonymous((request) => dependencies.exchange.answer(request)),
-
-      ...publicRows(() => dependencies),
-
-      getTempCaCert: anonymous(async (_request, { session }) => {
-        const { tempCaCert, tempCaKey, rootCaCert, rootLinks } = await tempCa(session?.hello);
-        return { tempCaCert, tempCaKey, caCert: rootCaCert, rootLinks: [...rootLinks] };
-      }),
-    },
-    [healthRoute(), readyUrl(readiness), ...(metrics === null ? [] : [metricsUrl(metrics)])],
-  );
+  const metricsUrls = metrics === null ? [] : [metricsUrl(metrics)];
+  return together(serve(KMS, kms(dependencies)), urls(healthRoute(), readyUrl(dependencies.readiness), ...metricsUrls));
 }
 
 /** The read-only listener (notes/epochs.md section 5). */
 export function readOnlyService(current: () => KmsDependencies): Served {
-  const served = rpcs(ReadOnly, publicRows(current), [healthRoute()]);
+  const served = together(serve(ReadOnly, publicMethods(current)), urls(healthRoute()));
   return { ...served, bindings: served.bindings.map((binding) => retriedAfterActivation(binding, current)) };
 }
 
-function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
-  const shownRoot = ({ session }: CallContext): number => current().shown.epochFor(session?.hello);
+function kms(dependencies: KmsDependencies): ServiceImpl<typeof KMS> {
+  const { release, tempCa, shown } = dependencies;
   return {
-    getAppEnvEncryptPubKey: anonymous(
-      ({ appId }, call) => current().environment.get(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
-      { strict: true },
-    ),
+    getKey: (request, context) =>
+      releaseNamedKey({ name: request.name, ...keyRequest(request, context, dependencies) }, release),
 
-    getSealedEnvPubKey: anonymous(
-      ({ appId, appEpoch }, call) =>
-        current().environment.getSealed(appId, rateLimitKey(call.caller.peer), shownRoot(call), appEpoch),
-      { strict: true },
-    ),
+    async getAppKey(request, context) {
+      const { apiVersion, vmConfig } = request;
+      const asked = { apiVersion, vmConfig, ...keyRequest(request, context, dependencies) };
+      const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(asked, release);
+      return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
+    },
 
-    getMeta: anonymous(async (_request, call) => {
+    ...handoverMethods('rpc', () => dependencies),
+
+    signCert({ apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord, proof }, context) {
+      const request = { apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord, proof };
+      const shownRoot = shown.epochFor(callOf(context).session?.hello);
+      return signCertificate({ ...request, shownRoot, ...originOf(context, dependencies) }, release);
+    },
+
+    issueSvid: (request, context) => issueSvid({ ...request, ...originOf(context, dependencies) }, release),
+
+    issueJwtSvid: (request, context) => issueJwtSvid({ ...request, ...originOf(context, dependencies) }, release),
+
+    getIdentityBundle: () => identityBundle(release),
+
+    exchangeEpochs: (request) => dependencies.exchange.answer(request),
+
+    ...publicMethods(() => dependencies),
+
+    async getTempCaCert(_request, context) {
+      const { tempCaCert, tempCaKey, rootCaCert, rootLinks } = await tempCa(callOf(context).session?.hello);
+      return { tempCaCert, tempCaKey, caCert: rootCaCert, rootLinks: [...rootLinks] };
+    },
+  };
+}
+
+function publicMethods(current: () => KmsDependencies): ServiceImpl<typeof ReadOnly> {
+  const shownRoot = (context: HandlerContext): number => current().shown.epochFor(callOf(context).session?.hello);
+  const sender = (context: HandlerContext): string => rateLimitKey(callOf(context).caller.peer);
+  return {
+    getAppEnvEncryptPubKey: ({ appId }, context) =>
+      current().environment.get(appId, sender(context), shownRoot(context)),
+
+    getSealedEnvPubKey: ({ appId, appEpoch }, context) =>
+      current().environment.getSealed(appId, sender(context), shownRoot(context), appEpoch),
+
+    async getMeta(_request, context) {
       const { meta, release, fleet, servedLater } = current();
-      const shown = shownRoot(call);
+      const shown = shownRoot(context);
       return metaResponse(await meta(shown), release, fleet, servedLater(shown));
-    }),
+    },
   };
 }
 
 /** What GetKey and GetAppKey have in common. */
 function keyRequest(
   request: Pick<GetAppKeyRequest, 'launchTicket' | 'gpuBootRecord' | 'rootEpoch' | 'appEpoch' | 'pinnedCaPubkey'>,
-  verified: VerifiedAttestation,
-  { caller, session }: CallContext,
+  context: HandlerContext,
   { release, sessions, shown }: KmsDependencies,
-): Omit<AppKeyRequest, 'apiVersion' | 'vmConfig' | 'verified'> {
+): Omit<AppKeyRequest, 'apiVersion' | 'vmConfig'> {
+  const [verified, { caller, session }] = [evidenceOf(context), callOf(context)];
   const { launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey } = request;
+  // Throws for an unbound session where binding is required.
   const boundMachine = sessions.boundMachine(session);
   return {
+    verified,
     launchTicket,
     gpuBootRecord,
     epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
@@ -210,24 +157,14 @@ const proofIn = perObject((certificate: Uint8Array) => ({
 }));
 
 /** Where a request that carries its own evidence comes from. */
-function originOf(call: CallContext, { sessions, shown }: KmsDependencies) {
+function originOf(context: HandlerContext, { sessions, shown }: KmsDependencies) {
+  const call = callOf(context);
   return {
     trustedRoot: shown.trustedBy(call.session?.hello),
     boundMachine: sessions.boundMachine(call.session),
     sender: rateLimitKey(call.caller.peer),
     identified: (verified: VerifiedAttestation) => call.concerns({ status: 'verified', verified }),
     peer: peerText(call.caller.peer),
-  };
-}
-
-/** Like `attested`, but refuses a session that is not bound to the caller's machine, where binding is required. */
-function attestedAndBound(sessions: SessionBindings): typeof attested {
-  return (refusal, handler, options) => {
-    const checked: typeof handler = (request, verified, call) => {
-      sessions.boundMachine(call.session);
-      return handler(request, verified, call);
-    };
-    return attested(refusal, checked, options);
   };
 }
 

@@ -61,12 +61,12 @@ export class RootFollower {
    * Takes what a response of the policy says of the roots. It begins to fetch a registered root that this KMS lacks,
    * and activates a later root that has become current. Resolves when that activation has been tried.
    */
-  readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
+  readonly observe = async (registry: CurrentRoot | undefined): Promise<void> => {
     const { keyring } = this.#live;
     this.remember(registry);
-    if (registry === undefined) return undefined;
+    if (registry === undefined) return;
     this.#fetchIfMissing(keyring, registry);
-    return this.#activateIfDue(keyring, registry);
+    await this.#activateIfDue(keyring, registry);
   };
 
   metrics(): readonly Metric[] {

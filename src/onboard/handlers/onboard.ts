@@ -1,9 +1,9 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import type { ServiceImpl } from '@connectrpc/connect';
 import { type AttestationInfoResponseSchema, Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.ts';
 import type { BrowserRules } from '../../http/browser-door.ts';
 import { healthRoute } from '../../http/rest/health-route.ts';
 import { type AttestationInfo, type AttestationInfoDependencies, attestationInfo } from '../attestation-info.ts';
-import { MAX_BACKUP_BYTES } from '../../kms/backup/backup-file.ts';
 import type { Restore } from '../../kms/backup/restore.ts';
 import type { Onboarding } from '../onboarding.ts';
 import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.ts';
@@ -11,7 +11,7 @@ import { strangerOptions } from '../../http/evidence-options.ts';
 import { readyUrl } from '../../kms/handlers/ready-url.ts';
 import type { ReadinessReport } from '../../kms/health/readiness.ts';
 import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.ts';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { serve, type Served, together, urls } from '../../http/served.ts';
 import type { PrpcMount } from '../../http/handler-options.ts';
 import { ServiceError } from '../../lib/errors/service-error.ts';
 import type { PlainResponse, PlainRoute } from '../../http/rest/plain-route.ts';
@@ -30,48 +30,42 @@ export interface OnboardDependencies {
 /**
  * There is no authentication before there are keys (notes/kms.md section 8): the listener belongs on a private network.
  */
-export function onboardService({ onboarding, restore, info, requestSwitch, readiness }: OnboardDependencies): Served {
-  return rpcs(
-    Onboard,
-    {
-      bootstrap: anonymous(
-        async ({ domain }) => bootstrapResponse(await onboarding.bootstrap(domain).catch(explainStore)),
-        { postOnly: true },
-      ),
-
-      onboard: anonymous(
-        async ({ sourceToken: token, expectedK256Pubkey: expectedRoot, ...request }, { signal }) => {
-          await onboarding.join({ ...request, token, expectedRoot, signal }).catch(explainJoin);
-          return { ...storedKeys(onboarding), warnings: [...(onboarding.made?.warnings ?? [])] };
-        },
-        { postOnly: true },
-      ),
-
-      getAttestationInfo: anonymous(async (_, call) =>
-        attestationInfoResponse(await attestationInfo(info, strangerOptions(call))),
-      ),
-
-      getRestoreKey: anonymous(({ challenge }, call) => restore.attestedKey(challenge, strangerOptions(call))),
-
-      submitShare: anonymous(
-        ({ backup, encryptedShare }) => restore.submit(backup, encryptedShare).catch(explainStore),
-        { postOnly: true, maxBody: MAX_BACKUP_BYTES },
-      ),
-
-      getSetupStatus: anonymous(async () => ({
-        provisioned: onboarding.made !== null,
-        ...storedKeys(onboarding),
-        ready: await onboarding.isServable(),
-      })),
-
-      finish: anonymous(() => {
-        onboarding.assertFinishable();
-        requestSwitch();
-        return {};
-      }),
-    },
-    [finishUrl(onboarding, requestSwitch), healthRoute(), readyUrl(readiness)],
+export function onboardService(dependencies: OnboardDependencies): Served {
+  const { onboarding, requestSwitch, readiness } = dependencies;
+  return together(
+    serve(Onboard, onboard(dependencies)),
+    urls(finishUrl(onboarding, requestSwitch), healthRoute(), readyUrl(readiness)),
   );
+}
+
+function onboard({ onboarding, restore, info, requestSwitch }: OnboardDependencies): ServiceImpl<typeof Onboard> {
+  return {
+    bootstrap: async ({ domain }) => bootstrapResponse(await onboarding.bootstrap(domain).catch(explainStore)),
+
+    onboard: async ({ sourceToken: token, expectedK256Pubkey: expectedRoot, ...request }, { signal }) => {
+      await onboarding.join({ ...request, token, expectedRoot, signal }).catch(explainJoin);
+      return { ...storedKeys(onboarding), warnings: [...(onboarding.made?.warnings ?? [])] };
+    },
+
+    getAttestationInfo: async (_, context) =>
+      attestationInfoResponse(await attestationInfo(info, strangerOptions(context))),
+
+    getRestoreKey: ({ challenge }, context) => restore.attestedKey(challenge, strangerOptions(context)),
+
+    submitShare: ({ backup, encryptedShare }) => restore.submit(backup, encryptedShare).catch(explainStore),
+
+    getSetupStatus: async () => ({
+      provisioned: onboarding.made !== null,
+      ...storedKeys(onboarding),
+      ready: await onboarding.isServable(),
+    }),
+
+    finish: () => {
+      onboarding.assertFinishable();
+      requestSwitch();
+      return {};
+    },
+  };
 }
 
 /**

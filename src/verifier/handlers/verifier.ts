@@ -1,9 +1,11 @@
 import { Verifier } from '../../../gen/dstack/verifier/v1/verifier_pb.ts';
+import { callOf } from '../../http/call.ts';
 import { rateLimitKey } from '../../http/caller/peer-key.ts';
 import type { PrpcMount } from '../../http/handler-options.ts';
+import { rulesOf } from '../../http/method.ts';
 import { jsonResponse } from '../../http/rest/json-response.ts';
 import type { PlainRoute } from '../../http/rest/plain-route.ts';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.ts';
+import { serve, type Served, together, urls } from '../../http/served.ts';
 import { messageChain } from '../../lib/errors/base.ts';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.ts';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.ts';
@@ -16,8 +18,8 @@ import { responseOf } from './verify-response.ts';
 
 export const VERIFIER_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Verifier.', service: Verifier }];
 
-/** Bytes: the largest attestation in hex, and as much again. The main thread reads it, so it is not larger. */
-export const MAX_REQUEST_BYTES = 2 * 1024 * 1024;
+/** The main thread reads a request, so it is not larger. */
+export const MAX_REQUEST_BYTES: number = rulesOf(Verifier.method.verify).maxBody;
 
 export interface VerifierDependencies {
   readonly judge: Judge;
@@ -44,25 +46,19 @@ export function verifierService({ judge, verdicts }: VerifierDependencies): Serv
       return { ...jsonResponse(json), status };
     },
   };
-  return rpcs(
-    Verifier,
-    {
-      verify: anonymous(
-        async (request, call) => {
-          const sender = rateLimitKey(call.caller.peer);
-          try {
-            const { verdict } = await judgeFor(sender, evidenceOf(request), demandsOf(request), judge);
-            verdicts.count(verdict, sender);
-            return responseOf(verdict);
-          } catch (error) {
-            return forCaller(error);
-          }
-        },
-        { exact: true, maxBody: MAX_REQUEST_BYTES },
-      ),
+  const served = serve(Verifier, {
+    async verify(request, context) {
+      const sender = rateLimitKey(callOf(context).caller.peer);
+      try {
+        const { verdict } = await judgeFor(sender, evidenceOf(request), demandsOf(request), judge);
+        verdicts.count(verdict, sender);
+        return responseOf(verdict);
+      } catch (error) {
+        return forCaller(error);
+      }
     },
-    [health, upstream],
-  );
+  });
+  return together(served, urls(health, upstream));
 }
 
 function forCaller(cause: unknown): never {

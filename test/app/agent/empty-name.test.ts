@@ -50,7 +50,7 @@ it('logs no call that is refused because the empty name is not declared', async 
     createIfDeclared(['a'], async () => ['a']),
     { warn },
   );
-  await expect(giveKey('GuestAgent.GetKey', '', 'key')).rejects.toMatchObject({ code: 'KEY_NOT_FOUND' });
+  await expect(await giveKey('GuestAgent.GetKey', '', 'key')).rejects.toMatchObject({ code: 'KEY_NOT_FOUND' });
   expect(warn).not.toHaveBeenCalled();
 });
 
@@ -58,8 +58,8 @@ it('gives the key although the log fails', async () => {
   const warn = vi.fn<Log['warn']>(() => {
     throw new Error('full');
   });
-  const giveKey = loggingEmptyNames((_name, key) => key, { warn });
+  const giveKey = loggingEmptyNames(async (_name, key) => key, { warn });
   expect(giveKey('GuestAgent.GetKey', '', 'key')).toBe('key');
-  expect(await giveKey('DstackGuest.GetKey', '', Promise.resolve('key'))).toBe('key');
+  expect(await giveKey('DstackGuest.GetKey', '', 'key')).toBe('key');
   expect(warn).toHaveBeenCalledTimes(2);
 });

@@ -1,5 +1,7 @@
-import { create, type DescService } from '@bufbuild/protobuf';
-import { describe, expect, it } from 'vitest';
+import type { DescService } from '@bufbuild/protobuf';
+import { createClient } from '@connectrpc/connect';
+import { createConnectTransport } from '@connectrpc/connect-node';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
 import { bootRecordEvidence } from '../../../src/attestation/gpu/boot-record.ts';
 import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.ts';
@@ -8,22 +10,21 @@ import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.ts';
 import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
 import { noGpus } from '../../../src/attester/gpu/no-gpus.ts';
 import { createKeyDeriver } from '../../../src/guest-agent/derive-key.ts';
-import { createDomainKeyDeriver } from '../../../src/guest-agent/domain-key.ts';
 import { createMeasuredLog } from '../../../src/guest-agent/measured-log.ts';
 import { createQuoter } from '../../../src/guest-agent/quote.ts';
 import { createAppSigner } from '../../../src/guest-agent/sign.ts';
 import { createTaggedQuoter } from '../../../src/guest-agent/tagged-quote.ts';
 import { guestAgentService } from '../../../src/guest-agent/handlers/guest-agent.ts';
 import { guestV1Service } from '../../../src/guest-agent/handlers/guest-v1.ts';
-import type { Served } from '../../../src/http/rpcs.ts';
+import type { Served } from '../../../src/http/served.ts';
 import { tappdService } from '../../../src/guest-agent/handlers/tappd.ts';
 import { workerService } from '../../../src/guest-agent/handlers/worker.ts';
 import { workerV1Service } from '../../../src/guest-agent/handlers/worker-v1.ts';
-import type { CallContext } from '../../../src/http/method.ts';
-import { CallScheduler } from '../../../src/lib/async/call-scheduler.ts';
+import { listenTcp } from '../../../src/http/listen/tcp.ts';
 import { ServiceError } from '../../../src/lib/errors/service-error.ts';
 import { noIdentity } from '../../../src/guest-agent/identity/workload-identity.ts';
 import { fixtureEvidence, fixtureKeys } from '../../support/agent-fixture.ts';
+import { baseUrlOf, handlerOf } from '../../support/http/fixture.ts';
 
 const evidence = fixtureEvidence();
 const keys = createKeyDeriver(fixtureKeys());
@@ -34,11 +35,10 @@ const unused = (): never => {
 };
 const tlsKeys = { fresh: unused, derived: unused };
 const getInfo = unused;
-const turns = new CallScheduler();
 
 const agent = {
   evidence,
-  keys,
+  keys: { getKey: unused },
   giveKey: unused,
   sealing: { keys: fixtureKeys(), keysOfEpochs: unused, compose: { allowedEnvs: [] } },
   tlsKeys,
@@ -50,13 +50,12 @@ const agent = {
   identity: noIdentity(() => new ServiceError('UNSUPPORTED_PLATFORM', 'no KMS')),
   metrics: { text: () => '' },
   build,
-  turns,
 };
 
 describe('the services of the agent', () => {
   it.each<[DescService, Served, readonly string[]]>([
     [GuestAgent, guestAgentService(agent), ['plain/GetQuote', 'plain/GetAttestation', 'plain/metrics']],
-    [DstackGuest, guestV1Service({ ...agent, domainKeys: createDomainKeyDeriver(fixtureKeys()) }), []],
+    [DstackGuest, guestV1Service({ ...agent, domainKeys: agent.keys }), []],
     [WorkerV1, workerV1Service({ getInfo, getHealth: unused, getConcerns: unused, build }), []],
     [Tappd, tappdService({ ...agent, quoter: createTaggedQuoter(quoter, evidence) }), []],
     [
@@ -79,13 +78,16 @@ describe('the services of the agent', () => {
 it.each([true, false])('Attest hands out the GPU evidence of the boot if asked: %j', async (asked) => {
   const record = Buffer.from('{"evidence": "\u00ff"}', 'latin1');
   const services = { ...agent, gpus: { ...agent.gpus, bootRecord: async () => bootRecordEvidence(record, 'on') } };
-  const { bindings } = guestV1Service({ ...services, domainKeys: createDomainKeyDeriver(fixtureKeys()) });
-  const attest = bindings.find(({ method }) => method.name === 'Attest');
-  const call = { caller: { peer: { kind: 'unix' } }, waitMs: 1000 } as unknown as CallContext;
-  const request = create(DstackGuest.method.attest.input, { includeBoottimeGpuEvidence: asked });
-  expect(await attest?.handler(request, call)).toMatchObject({
+  const handler = handlerOf(guestV1Service({ ...services, domainKeys: agent.keys }));
+  const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler });
+  onTestFinished(() => listener.stop(0));
+  const client = createClient(
+    DstackGuest,
+    createConnectTransport({ baseUrl: baseUrlOf(listener), httpVersion: '1.1' }),
+  );
+  expect(await client.attest({ includeBoottimeGpuEvidence: asked })).toMatchObject({
     boottimeGpuEvidence: asked
-      ? [{ vendor: 'nvidia', format: 'nvidia-nvattest-boottime-json-v1', evidence: record }]
+      ? [{ vendor: 'nvidia', format: 'nvidia-nvattest-boottime-json-v1', evidence: new Uint8Array(record) }]
       : [],
   });
 });

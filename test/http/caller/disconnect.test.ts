@@ -61,7 +61,7 @@ it.each([
     // Usually long enough for the server to notice. If it is not, the test passes without having tested anything.
     await delay(100);
     for (const done of verified) done();
-    identify = ({ peer }) => unattested(peer);
+    identify = async ({ peer }) => unattested(peer);
     expect((await raw(listener, ...post('/prpc/GetKey?json', '{"name":"a"}'))).status).toBe(200);
   },
 );

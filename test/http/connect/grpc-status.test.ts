@@ -9,7 +9,7 @@ import { ANONYMOUS } from '../../../src/http/access.ts';
 import { grpcMessage } from '../../../src/http/connect/refusals.ts';
 import type { RequestHandler } from '../../../src/http/connection.ts';
 import { listenUnix } from '../../../src/http/listen/unix.ts';
-import { bindStream } from '../../../src/http/server-stream.ts';
+import { bindStream } from '../../../src/http/method.ts';
 import { ServiceError } from '../../../src/lib/errors/service-error.ts';
 import { GET_KEY_PATH, handlerOf, KEY, post, raw, RawClient, socketPath } from '../../support/http/fixture.ts';
 
@@ -59,7 +59,7 @@ describe.each(['identity', 'gzip'] as const)('with the encoding %s', (encoding) 
   it('a call is retried through an outage', async () => {
     const encodings: unknown[] = [];
     const handler = handlerOf({}, (_, context) => {
-      if (encodings.push(context.header('grpc-encoding') ?? 'identity') < 3)
+      if (encodings.push(context.requestHeader.get('grpc-encoding') ?? 'identity') < 3)
         throw new ServiceError('NOT_READY', 'starting');
       return KEY;
     });

@@ -284,7 +284,7 @@ describe('caller', () => {
 
   it('with evidence that did not verify is refused everything, over every door', async () => {
     const error = new VerificationError('SIGNATURE_INVALID' as never, 'report data mismatch');
-    const { listener, audit } = await withIdentify(({ peer }): Caller => ({
+    const { listener, audit } = await withIdentify(async ({ peer }): Promise<Caller> => ({
       peer,
       evidence: { status: 'refused', error },
     }));
@@ -314,7 +314,7 @@ describe('caller', () => {
   it.each([
     [
       'throws',
-      (): Caller => {
+      (): Promise<Caller> => {
         throw new Error('10.0.0.1');
       },
     ],

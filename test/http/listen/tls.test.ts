@@ -22,7 +22,7 @@ beforeAll(async () => {
     { ...serverIdentity, askForCertificate: true },
     {
       handler: handlerOf(),
-      identify: ({ peer, certificate: der, tlsSocket }) => {
+      identify: async ({ peer, certificate: der, tlsSocket }) => {
         expect(tlsSocket?.encrypted).toBe(true);
         seen.push(der);
         return unattested(peer);

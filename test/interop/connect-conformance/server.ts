@@ -13,21 +13,21 @@ import {
   ConformanceService,
 } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
 import { ANONYMOUS } from '../../../dist/src/http/access.js';
+import { callOf } from '../../../dist/src/http/call.js';
 import { listenTcp } from '../../../dist/src/http/listen/tcp.js';
 import { listenTls } from '../../../dist/src/http/listen/tls.js';
 import { bindMethod, procedureName } from '../../../dist/src/http/method.js';
 import { createRequestHandler } from '../../../dist/src/http/request-handler.js';
-import { contextOf, dictatedError } from './dictated.ts';
+import { dictatedError } from './dictated.ts';
 
 const { unary } = ConformanceService.method;
 
-const binding = bindMethod(unary, (message, call) => {
-  const context = contextOf(call);
+const binding = bindMethod(unary, (message, context) => {
   const hasDeadline = context.timeoutMs() !== undefined;
   const requestInfo = create(RequestInfoSchema, {
     requestHeaders: [...context.requestHeader].map(([name, value]) => ({ name, value: [value] })),
     requests: [anyPack(unary.input, message)],
-    ...(hasDeadline ? { timeoutMs: BigInt(Math.floor(call.waitMs)) } : {}),
+    ...(hasDeadline ? { timeoutMs: BigInt(Math.floor(callOf(context).waitMs)) } : {}),
   });
   const {
     response,

@@ -111,7 +111,7 @@ it('no answer counts under other roots than the current ones, and only a denial 
     guardedPolicy({ ...createDevPolicy(''), authorizeApp }, keyring, {
       served,
       guard,
-      observe: (registry) => void observed.push(registry),
+      observe: async (registry) => void observed.push(registry),
       onDenial: (app) => void denied.push(app),
     }).authorizeApp(MACHINE, 'app_get_key');
   const rival = { gatewayAppId: '', epochs: registryOf('AX') };
@@ -131,7 +131,7 @@ it('the end of the last stay is recorded', async () => {
       {
         served,
         guard,
-        observe() {},
+        async observe() {},
         onDenial() {},
       },
     ).currentRoot();

@@ -44,7 +44,7 @@ describe('a policy that allows everybody', () => {
   const decide = async (keyring: Keyring, epochs?: CurrentEpochs): Promise<unknown> => {
     const authorize = async () => ({ gatewayAppId: '', ...(epochs === undefined ? {} : { epochs }) });
     const policy = { ...createDevPolicy(''), authorizeApp: authorize, authorizeKms: authorize };
-    const { authorizeApp, authorizeKms } = guarded(policy, keyring, () => undefined);
+    const { authorizeApp, authorizeKms } = guarded(policy, keyring, async () => undefined);
     await authorizeApp({} as BootInfo, 'app_get_key');
     return authorizeKms({} as BootInfo, 'kms_serve');
   };
@@ -81,7 +81,7 @@ it.each([
   const authorize = async () => ({ gatewayAppId: '', epochs: registry(1) });
   const policy = { ...createDevPolicy(''), authorizeApp: authorize };
   const keyring = new Keyring(roots, 0);
-  const checked = guarded(policy, keyring, (wanted) => void (told += Number(keyring.isOutdated(wanted))));
+  const checked = guarded(policy, keyring, async (wanted) => void (told += Number(keyring.isOutdated(wanted))));
   await expect(checked.authorizeApp({} as BootInfo, 'app_get_key')).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   expect(told).toBe(calls);
 });

@@ -3,6 +3,7 @@ import { connect } from 'node:net';
 import type { NetConnectOpts, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { HandlerContext } from '@connectrpc/connect';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
 import { ServiceError } from '../../../src/lib/errors/service-error.ts';
@@ -13,7 +14,7 @@ import type { HandlerOptions } from '../../../src/http/handler-options.ts';
 import { healthRoute } from '../../../src/http/rest/health-route.ts';
 import type { Listener } from '../../../src/http/listen/listener.ts';
 import { bindMethod, procedureName } from '../../../src/http/method.ts';
-import type { CallContext, MethodBinding } from '../../../src/http/method.ts';
+import type { MethodBinding } from '../../../src/http/method.ts';
 import { createRequestHandler } from '../../../src/http/request-handler.ts';
 
 export const KEY = Buffer.alloc(32, 7);
@@ -21,7 +22,7 @@ export const GET_KEY_PATH = `/${procedureName(KMS.method.getKey)}`;
 export const NEEDS_EVIDENCE = 'App not allowed: No attestation provided';
 
 /** Behaviour of the test handler, selected by the requested name. */
-export type Behaviour = (name: string, call: CallContext) => Buffer | Promise<Buffer>;
+export type Behaviour = (name: string, context: HandlerContext) => Buffer | Promise<Buffer>;
 
 const behave: Behaviour = (name) => {
   if (name === 'missing') throw new ServiceError('KEY_NOT_FOUND', 'no such key');
@@ -31,14 +32,10 @@ const behave: Behaviour = (name) => {
 
 export function kmsBindings(behaviour: Behaviour = behave): readonly MethodBinding[] {
   return [
-    bindMethod(
-      KMS.method.getKey,
-      ({ name }, call) => {
-        const key = behaviour(name, call);
-        return key instanceof Promise ? key.then((later) => ({ key: later })) : { key };
-      },
-      { prpcAliases: ['getKey'], rawBody: ({ key }) => key },
-    ),
+    bindMethod(KMS.method.getKey, async ({ name }, context) => ({ key: await behaviour(name, context) }), {
+      prpcAliases: ['getKey'],
+      rawField: 'key',
+    }),
     bindMethod(KMS.method.getTempCaCert, () => ({ caCert: 'ca \u00e9', tempCaCert: '', tempCaKey: '' })),
     bindMethod(KMS.method.getAppKey, () => ({ caCert: 'ca' })),
     bindMethod(KMS.method.getKmsKey, () => ({})),

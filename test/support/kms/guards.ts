@@ -13,5 +13,5 @@ export function guardsOf(served: ServedEpochs, authorizer: AppAuthorizer, keyrin
   const services = { served, authorizer, keyring, peers, logs: NO_EPOCH_LOGS, log: SILENT };
   const guard: EpochGuard = new EpochGuard({ ...services, onDecision: (...answer) => apps.noteAnswer(...answer) });
   const apps = new AppFollower({ ...services, guard, stopped: new AbortController().signal });
-  return { served, guard, apps, observe() {}, onDenial: (appId: string) => apps.noteDenial(appId) };
+  return { served, guard, apps, async observe() {}, onDenial: (appId: string) => apps.noteDenial(appId) };
 }

@@ -1,31 +1,20 @@
-import { describe, expect, expectTypeOf, it } from 'vitest';
-import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.ts';
+import { expect, it } from 'vitest';
+import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.ts';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.ts';
-import { GUEST_AGENT_ROWS } from '../../../src/guest-agent/handlers/guest-agent.ts';
-import { GUEST_V1_ROWS } from '../../../src/guest-agent/handlers/guest-v1.ts';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.ts';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.ts';
 import { guestMounts, workerMounts } from '../../../src/guest-agent/handlers/mounts.ts';
-import { type InGroup, statedByMethod } from '../../../src/guest-agent/handlers/rows.ts';
+import { ruleByName } from '../../../src/guest-agent/handlers/rule-by-name.ts';
 import { SOCKET_GROUPS } from '../../../src/guest-agent/handlers/socket-groups.ts';
-import type { WORKER_ROWS } from '../../../src/guest-agent/handlers/worker.ts';
-import type { WORKER_V1_ROWS } from '../../../src/guest-agent/handlers/worker-v1.ts';
+import { SCOPES } from '../../../src/http/caller/scope.ts';
 import { RELEASED_PROTOS } from '../../support/released-protos.ts';
 
-type Needed<Row> = { [Key in keyof Row]-?: object extends Pick<Row, Key> ? never : Key }[keyof Row];
+it('each method of the public listener has a scope that exists', () => {
+  for (const [name, scope] of ruleByName('scope', Worker, WorkerV1)) expect(SCOPES, name).toContain(scope);
+});
 
-describe('a row of the agent', () => {
-  it('does not compile without its socket group, its scope, or what /v0 does with it', () => {
-    expectTypeOf<Needed<typeof GUEST_AGENT_ROWS.version>>().toEqualTypeOf<'group' | 'v0' | 'rpc'>();
-    expectTypeOf<Needed<typeof GUEST_V1_ROWS.version>>().toEqualTypeOf<'group' | 'rpc'>();
-    expectTypeOf<Needed<typeof WORKER_ROWS.version>>().toEqualTypeOf<'scope' | 'v0' | 'rpc'>();
-    expectTypeOf<Needed<typeof WORKER_V1_ROWS.version>>().toEqualTypeOf<'scope' | 'rpc'>();
-  });
-
-  it('has the group of its namesake in the other API version, since a socket cannot tell them apart', () => {
-    const v1 = { ...GUEST_V1_ROWS, getKey: { group: 'evidence' } } as const;
-    expect(() => statedByMethod<'group', InGroup>('group', [GuestAgent, GUEST_AGENT_ROWS], [DstackGuest, v1])).toThrow(
-      'the rows of GetKey must have the same group',
-    );
-  });
+it('a method has the group of its namesake in another service, since a socket cannot tell them apart', () => {
+  expect(() => ruleByName('group', GuestAgent, KMS)).toThrow('GetKey must have the same group');
 });
 
 it('the released methods stay in their groups of limited sockets', () => {
@@ -43,7 +32,7 @@ it('the released methods stay in their groups of limited sockets', () => {
   });
 });
 
-// Never add to these lists: a new method has `v0: 'absent'`.
+// Never add to these lists: a new method leaves `v0` unset.
 it.each([
   ['/v0', true, 'Attest GetKey GetQuote GetTlsKey Info Sign Verify Version'],
   ['/v0', false, 'Attest GetKey GetTlsKey Info Sign Verify Version'],

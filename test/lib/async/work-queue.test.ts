@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { senderTurns } from '../../../src/lib/async/sender-turns.ts';
+import { workQueue } from '../../../src/lib/async/work-queue.ts';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'setImmediate'] }));
 afterEach(() => void vi.useRealTimers());
 
 test('senders take turns, and everything else has seven times as long after each piece as it took', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, { now: () => clock.ms });
+  const inTurn = workQueue({ rest: 7, now: () => clock.ms });
   const done: string[] = [];
   const piece = (sender: string): void => {
     inTurn(sender, () => {
@@ -28,7 +28,7 @@ test('senders take turns, and everything else has seven times as long after each
 
 test('what comes alone is done at once, but not before the rest after the last piece is over', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, { now: () => clock.ms });
+  const inTurn = workQueue({ rest: 7, now: () => clock.ms });
   const work = vi.fn(() => void (clock.ms += 10));
   inTurn('a', work);
   await vi.advanceTimersByTimeAsync(0);
@@ -43,7 +43,7 @@ test('what comes alone is done at once, but not before the rest after the last p
 
 test('only a piece that takes longer than the ordinary ones causes a rest', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, { ordinaryMs: 5, now: () => clock.ms });
+  const inTurn = workQueue({ rest: 7, ordinaryMs: 5, now: () => clock.ms });
   const done: number[] = [];
   for (const ms of [4, 4, 10, 4]) inTurn('a', () => void done.push((clock.ms += ms)));
   await vi.advanceTimersByTimeAsync(60);
@@ -54,7 +54,7 @@ test('only a piece that takes longer than the ordinary ones causes a rest', asyn
 
 test('the promise jobs that a piece begins count as its time', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, { now: () => clock.ms });
+  const inTurn = workQueue({ rest: 7, now: () => clock.ms });
   const work = vi.fn(
     () =>
       void Promise.resolve()
@@ -70,7 +70,7 @@ test('the promise jobs that a piece begins count as its time', async () => {
 });
 
 test('work that throws all the same takes their turn from no others', () => {
-  const inTurn = senderTurns(0);
+  const inTurn = workQueue();
   const work = vi.fn();
   inTurn('a', () => {
     throw new Error('a mistake');
@@ -79,4 +79,29 @@ test('work that throws all the same takes their turn from no others', () => {
   expect(() => vi.advanceTimersByTime(0)).toThrow('a mistake');
   vi.runAllTimers();
   expect(work).toHaveBeenCalledTimes(1);
+});
+
+it('refuses work beyond its limit, and takes work again once there is room', async () => {
+  const queue = workQueue({ limit: 2 });
+  const add = () => new Promise<void>((done) => queue('a', done));
+  const [first, second] = [add(), add()];
+  await expect(add()).rejects.toMatchObject({ code: 'RESOURCE_EXHAUSTED' });
+  await first;
+  await expect(Promise.all([second, add()])).resolves.toHaveLength(2);
+});
+
+it.each([
+  [3, 3],
+  [Infinity, 17],
+])('lets new connections go first for %d ticks, but not for ever', async (arrivals, acceptedBefore) => {
+  let accepted = 1;
+  let accepting: NodeJS.Immediate | undefined;
+  const accept = (): void => {
+    if (accepted < arrivals) accepted++;
+    accepting = setImmediate(accept);
+  };
+  const queue = workQueue({ connections: () => accepted });
+  const begun = new Promise((done) => queue('a', () => done(accepted)));
+  accepting = setImmediate(accept);
+  expect(await begun.finally(() => clearImmediate(accepting))).toBe(acceptedBefore);
 });
