@@ -38,4 +38,5 @@ if (process.env.npm_lifecycle_event === 'start' && process.env.INIT_CWD) {
   process.env.PWD = process.env.INIT_CWD;
 }
 process.argv.splice(2, 0, 'dev', ...options);
-await import('../src/bin/dstack.ts');
+// A literal would make the type check of the pages and scripts read all sources, with the browser's types.
+await import(new URL('../src/bin/dstack.ts', import.meta.url).href);
