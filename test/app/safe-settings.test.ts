@@ -151,7 +151,7 @@ describe('the agent', () => {
     [{ internal: OPEN }, 'internal.address: lets the network'],
     [{ 'internal-v0': { address: 'vsock:3', port: 1 } }, 'internal-v0.address: lets the network'],
     [socket(['metrics', 'identity'], OPEN), 'sockets.0.address: lets the network'],
-    [socket(['evidence']), 'the group "evidence" no longer exists'],
+    [socket(['evidence']), 'insecure-evidence'],
     [socket(['GetQuote']), 'sockets.0.methods: a container without keys'],
     [socket(['challenge', 'Attest']), 'insecure-evidence'],
     [socket(['GetAttestation']), 'insecure-evidence'],
