@@ -30,7 +30,7 @@ export interface Run {
 }
 
 /** Milliseconds. A replica keeps its policy's answers for a second or two. */
-const SETTLING = { total: 8_000, firstPause: 400 };
+const SETTLING = { total: 8_000, firstPause: 400, longestPause: 5_000 };
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
 
@@ -43,14 +43,18 @@ export function warn({ say, warnings = [] }: Run, found: Finding): void {
 
 /**
  * Repeats `look` until its result is settled, or the replicas have had time to follow a change. Returns the last result.
- * @param extraMs more time for that
+ * @param extraMs more time for that, by the last result
  */
-export async function pollUntil<T>(look: () => Promise<T>, isSettled: (result: T) => boolean, extraMs = 0): Promise<T> {
-  const until = performance.now() + SETTLING.total + extraMs;
-  for (let pause = SETTLING.firstPause; ; pause *= 1.5) {
-    const isLast = performance.now() > until;
+export async function pollUntil<T>(
+  look: () => Promise<T>,
+  isSettled: (result: T) => boolean,
+  extraMs: (result: T) => number = () => 0,
+): Promise<T> {
+  const start = performance.now();
+  for (let pause = SETTLING.firstPause; ; pause = Math.min(pause * 1.5, SETTLING.longestPause)) {
+    const waitedMs = performance.now() - start;
     const result = await look();
-    if (isSettled(result) || isLast) return result;
+    if (isSettled(result) || waitedMs > SETTLING.total + extraMs(result)) return result;
     await delay(pause);
   }
 }

@@ -1,12 +1,11 @@
 // The one loop of the planner: observe, plan, take the steps. It records no progress, so a killed command loses nothing.
-import { WINDOW_MS } from '../../../kms/policy/chain/allowance.ts';
 import { trustedRoots } from '../../shared/fleet-folder/roots.ts';
 import { factOf, type Finding, PersonMustAct, REPEAT } from '../finding.ts';
 import { machinesOf } from '../machines/any-platform.ts';
-import { isOnChain } from '../policy/by-hand.ts';
 import { readPolicy } from '../policy/change-policy.ts';
 import type { PolicyView, Wait } from '../policy/policy.ts';
 import { pollUntil, type Run } from '../run.ts';
+import { timeToReadChain } from '../state/demand.ts';
 import { observe, type Picture } from '../state/picture.ts';
 import { situationOf } from './gather.ts';
 import { errorFor } from './holds.ts';
@@ -48,8 +47,7 @@ export async function converge(run: Run, rules: readonly Rule[], first?: Sightin
       items = await pollUntil(
         async () => renew(await sight()).then(() => plan(rules, situation, outcomes)),
         (later) => !mayPass(later),
-        // On a chain, a replica that has just been allowed may go on denying itself by older blocks.
-        isOnChain(run.fleet) && items.some((item) => isHold(item) && item.hold === 'no-source') ? WINDOW_MS : 0,
+        () => timeToReadChain(seen.picture),
       );
     const steps = items.filter(isStep);
     if (steps.length === 0) return finish(run, seen.picture, items);

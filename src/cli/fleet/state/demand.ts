@@ -1,6 +1,7 @@
 // Checks the fleet before a step. A fact is a group of findings, such as 'identity' or 'roots' (see finding.ts). A step
 // names the facts that it depends on, and is taken only if they hold, which means that `judge` has no finding about any
 // of them.
+import { WINDOW_MS } from '../../../kms/policy/chain/allowance.ts';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.ts';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.ts';
 import { about, type Fact, type Finding, PersonMustAct, REPEAT, Stopped } from '../finding.ts';
@@ -8,6 +9,7 @@ import { saveAsCurrentCa } from '../../shared/fleet-folder/roots.ts';
 import { judge } from '../judge/judge.ts';
 import { withoutEffectsOfPolicyFailure } from '../judge/effects.ts';
 import { fileDifferences, replicasShowingPolicy, unknownMeasurements } from '../judge/policy.ts';
+import { isOnChain } from '../policy/by-hand.ts';
 import { lookAt } from './look.ts';
 import { observe, type Picture, readStore } from './picture.ts';
 import { type Administered, answersOnAdminPort, serves } from './replicas.ts';
@@ -29,6 +31,11 @@ export const WORKING_FLEET_FACTS: readonly Fact[] = [
 
 export type WholeFleet = readonly [Administered, ...Administered[]];
 
+/** Milliseconds. On a chain, a replica that has just been allowed may go on denying itself by older blocks. */
+export function timeToReadChain({ fleet, replicas }: Picture): number {
+  return isOnChain(fleet) && replicas.some((one) => serves(one) && !one.isReady) ? WINDOW_MS : 0;
+}
+
 /**
  * Observes the fleet until these facts hold, or until the replicas have had time to follow a change. Returns the last
  * picture, and its findings about these facts. If 'policy' is among the facts and all hold, the policy's app epochs are
@@ -42,7 +49,11 @@ export async function waitForFacts(run: Run, facts: readonly Fact[]): Promise<{ 
     const picture = await observe(run);
     return { picture, faults: about(judge(picture), ...facts) };
   };
-  const result = await pollUntil(observeFaults, ({ faults }) => faults.length === 0);
+  const result = await pollUntil(
+    observeFaults,
+    ({ faults }) => faults.length === 0,
+    ({ picture }) => timeToReadChain(picture),
+  );
   if (needsPolicy && result.faults.length === 0) await noteAppEpochsInForce(result.picture);
   return result;
 }
