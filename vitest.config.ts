@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { defineConfig, type TestUserConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 import { capturePath, CAPTURES } from './test/support/conformance.ts';
-import { waitingFiles } from './test/support/long-files.ts';
+import { filesLeftOut } from './test/support/long-files.ts';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.ts';
 import { isSample } from './test/support/sample.ts';
 import { ShortReporter } from './test/support/short-reporter.ts';
@@ -29,6 +29,19 @@ const SLOW_SUITES = [
   // These break a write at each of its steps, or thousands of connections.
   'test/kms/store/{add-root,disk-key-store}.test.ts',
   'test/http/listen/broken-http2.test.ts',
+  // These wait for timeouts and renewals, or go through many cases.
+  'test/app/{key-on-each-platform,openapi,paths,token-secrecy}.test.ts',
+  'test/app/agent/{container,enclave-after-leak,gpus,kms-errors,largest-compose,quote-load,site-forgery,site-statement,tokens}.test.ts',
+  'test/app/kms/{admin,audit,backup,compromised-keys,epochs,error-codes,full-disk,named-platforms,ordered-evidence}.test.ts',
+  'test/app/kms/{policy-revision,policy-unusable,ready,refusals,root-rescue,tokens}.test.ts',
+  'test/attestation/{dcap/differential,gpu/verify}.test.ts',
+  'test/attester/{gcp-tdx-device,tpm/quote}.test.ts',
+  'test/client/{dstack-kms,kms-anchors}.test.ts',
+  'test/http/{heap-cap,unsent-answers,client/connection-pool}.test.ts',
+  'test/kms/{audit/audit-log,replicas/epoch-exchange,store/keyring-store}.test.ts',
+  'test/policy-service/{concerns,same-decision}.test.ts',
+  'test/sdk/{mutual-tls-codes,mutual-tls-cuts,mutual-tls-pem,overdue-renewal,package}.test.ts',
+  'test/verifier/{five-verifiers,upstream-verdict,pool/threaded-verifier,collateral/pck-cache,collateral/rate-limits}.test.ts',
 ];
 const OTHER_SUITES = [
   'test/{cloud,conformance,dependencies,interop,deploy/kms,deploy/nitro,machine,upstream/programs}/**',
@@ -82,7 +95,7 @@ const ON_MACHINES: TestUserConfig = {
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
   test: USUAL,
   quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
-  slow: { ...USUAL, include: SLOW_SUITES, exclude: [...OTHER_SUITES, ...waitingFiles('slow')] },
+  slow: { ...USUAL, include: SLOW_SUITES, exclude: [...OTHER_SUITES, ...filesLeftOut()] },
   conformance: { ...USUAL, include: ['test/conformance/**/*.test.ts'], exclude: [], reporters: ['default'] },
   dependencies: {
     ...USUAL,
@@ -95,12 +108,7 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     hookTimeout: 300_000,
   },
   cluster: { ...PREPARED, include: ['test/deploy/kms/*.test.ts'], testTimeout: 240_000 },
-  machine: {
-    ...ON_MACHINES,
-    include: ['test/machine/*.test.ts'],
-    // It waits for certificates to end, and the other suites have its scenarios as plain processes.
-    exclude: isSample() ? ['test/machine/mutual-tls.test.ts', ...waitingFiles('machine')] : [],
-  },
+  machine: { ...ON_MACHINES, include: ['test/machine/*.test.ts'] },
   cloud: { ...ON_MACHINES, include: ['test/cloud/*.test.ts'] },
   enclave: {
     ...PREPARED,
@@ -147,8 +155,8 @@ export default defineConfig(({ mode }) => {
     console.error(`No conformance vectors in ${CAPTURES}. Set DSTACK_VECTORS to the folder that has them.`);
     process.exit(1);
   }
-  if (isSample() && (mode === 'slow' || mode === 'machine'))
-    console.error(`NOT RUN in this sample: ${waitingFiles(mode).length} files of test/support/long-files.ts.`);
+  if (isSample() && mode === 'slow')
+    console.error(`NOT RUN without --all: ${filesLeftOut().length} files of test/support/long-files.ts.`);
   const alias = [
     { find: /^.*\/program-path\.ts$/, replacement: join(import.meta.dirname, 'test/support/bundled-programs.ts') },
   ];

@@ -3,7 +3,6 @@
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseCLI } from 'vitest/node';
-import { isSample } from '../../test/support/sample.ts';
 import { run } from './cache.ts';
 import { requireTools } from './site.ts';
 
@@ -37,7 +36,7 @@ function installLibraries(): void {
 }
 
 const { filter } = parseCLI(['vitest', 'run', ...process.argv.slice(2)]);
-if (!isSample() && (filter.length === 0 || filter.some((text) => resolve(TEST).includes(text)))) {
+if (filter.length === 0 || filter.some((text) => resolve(TEST).includes(text))) {
   requireTools();
   mkdirSync(PARTS, { recursive: true });
   buildExample();

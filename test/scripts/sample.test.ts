@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
-import { LONG_FILES, waitingFiles } from '../support/long-files.ts';
+import { filesLeftOut, LONG_FILES } from '../support/long-files.ts';
 import { isSampled, sampleOf } from '../support/sample.ts';
 
 const CASES = Array.from({ length: 20 }, (_, index) => index);
@@ -22,13 +22,11 @@ it('repeats the choice of a seed, and reaches every case over many seeds', () =>
   expect(all.flatMap(({ met }) => met).length / (50 * CASES.length)).toBeCloseTo(1 / 4, 1);
 });
 
-it('gives every long file its turn, and leaves none out without a seed', () => {
-  const running = (seed: string) => {
-    vi.stubEnv('TEST_SAMPLE', seed);
-    return new Set(LONG_FILES).difference(new Set([...waitingFiles('slow'), ...waitingFiles('machine')]));
-  };
-  expect([...running('')]).toEqual(LONG_FILES);
+it('leaves out only files that exist, none of a service, and none without a seed', () => {
   expect(LONG_FILES.filter((file) => !existsSync(file))).toEqual([]);
-  const turns = Array.from({ length: 30 }, (_, seed) => running(`commit ${seed}`));
-  expect(turns.reduce((all, turn) => all.union(turn))).toEqual(new Set(LONG_FILES));
+  const ofServices =
+    /^test\/(app\/(agent|kms|verifier)|attestation|guest-agent|http|kms|onboard|policy-service|verifier)\//;
+  expect(LONG_FILES.filter((file) => ofServices.test(file))).toEqual([]);
+  vi.stubEnv('TEST_SAMPLE', '');
+  expect(filesLeftOut()).toEqual([]);
 });

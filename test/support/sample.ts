@@ -1,5 +1,5 @@
 // Some suites repeat one scenario for every step, Node or platform. With TEST_SAMPLE set, they run only the cases that its
-// value chooses. `.ci/run` sets it to the commit, so each commit tries other cases. Without it, every case runs.
+// value chooses. `.ci/run` sets a fixed value, so every commit gets the same cases. Without it, every case runs.
 import { createHash } from 'node:crypto';
 
 /** Whether this run is a sample. */
@@ -21,11 +21,4 @@ export function sampleOf<Case>(name: string, cases: readonly Case[], count: numb
 /** For cases that are not known in advance: true for about one name in `every`. */
 export function isSampled(name: string, every: number): boolean {
   return lot(name) < 1 / every;
-}
-
-const TURNS = 4;
-
-/** Whether the case at `index` of a list runs. A sample has every fourth, from a place that it chooses. */
-export function isInTurn(name: string, index: number): boolean {
-  return !isSample() || index % TURNS === Math.floor(lot(name) * TURNS);
 }
