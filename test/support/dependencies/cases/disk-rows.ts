@@ -141,7 +141,8 @@ function watchedFile(name: string, settings: (path: string) => Record<string, un
     if (fault === 'slow') return kms.servesEveryKey(FAULT_SECONDS);
     await kms.log.complains(warning);
     await eventually(async () => expect(await kms.ask()).not.toBe('key'));
-    await disk.become('well');
+    if (fault === 'moved') copyFileSync(disk.content('elsewhere'), disk.content(name));
+    else await disk.become('well');
     await kms.recovers();
   };
 }
