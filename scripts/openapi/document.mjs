@@ -89,8 +89,7 @@ function prpcPaths({ mount, service, absent = [], removed = {}, statuses = {} },
       ...body(method.input, fields, EXAMPLES[procedure], schemas, rules.exact),
     };
     const get = { operationId: `${id}.get`, ...common, ...parameters(method.input, fields, schemas) };
-    const hasGet =
-      !rules.postOnly && !rules.exact && taken[path]?.get === undefined && fields.every(isScalar);
+    const hasGet = !rules.postOnly && !rules.exact && taken[path]?.get === undefined && fields.every(isScalar);
     paths[path] = { ...taken[path], ...(hasGet ? { get } : {}), post };
   }
   return paths;

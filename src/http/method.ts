@@ -1,14 +1,7 @@
 // A method of a proto service, with its implementation and the rules that the proto states.
-import {
-  create,
-  type DescMethod,
-  type DescMethodServerStreaming,
-  type DescMethodUnary,
-  getOption,
-  type MessageInitShape,
-} from '@bufbuild/protobuf';
+import { type DescMethod, type DescMethodServerStreaming, type DescMethodUnary, getOption } from '@bufbuild/protobuf';
 import type { MethodImpl } from '@connectrpc/connect';
-import { type MethodRules, MethodRulesSchema, rules } from '../../gen/dstack/options/v1/options_pb.ts';
+import { type MethodRules, rules } from '../../gen/dstack/options/v1/options_pb.ts';
 
 export interface MethodBinding {
   readonly method: DescMethodUnary;
@@ -24,21 +17,6 @@ export interface StreamBinding {
 
 /** The option `rules` of a method. A method without it gets the defaults, which have no access rule. */
 export const rulesOf = (method: DescMethod): MethodRules => getOption(method, rules);
-
-export function bindMethod<Method extends DescMethodUnary>(
-  method: Method,
-  handler: MethodImpl<Method>,
-  stated: MessageInitShape<typeof MethodRulesSchema> = {},
-): MethodBinding {
-  return { method, handler: handler as MethodBinding['handler'], rules: create(MethodRulesSchema, stated) };
-}
-
-export function bindStream<Method extends DescMethodServerStreaming>(
-  method: Method,
-  handler: MethodImpl<Method>,
-): StreamBinding {
-  return { method, handler: handler as StreamBinding['handler'] };
-}
 
 /** Name of a method in access tables, audit records and metrics: `dstack.kms.v1.KMS/GetAppKey`. */
 export function procedureName(method: DescMethod): string {

@@ -6,7 +6,7 @@ import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
 import { listenTcp } from '../../src/http/listen/tcp.ts';
 import { createRequestHandler } from '../../src/http/request-handler.ts';
 import { traceHeaders } from '../../src/lib/log/trace.ts';
-import { bindMethod } from '../../src/http/method.ts';
+import { bindMethod } from '../support/http/bindings.ts';
 import { baseUrlOf, type Behaviour, fixture, get, handlerOf, KEY, raw, RawClient } from '../support/http/fixture.ts';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';

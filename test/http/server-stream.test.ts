@@ -7,7 +7,7 @@ import { loadConnectLibrary } from '../../src/http/connect/handler.ts';
 import type { HandlerOptions } from '../../src/http/handler-options.ts';
 import { listenTls } from '../../src/http/listen/tls.ts';
 import { createRequestHandler } from '../../src/http/request-handler.ts';
-import { bindStream } from '../../src/http/method.ts';
+import { bindStream } from '../support/http/bindings.ts';
 import { serverIdentity } from '../support/http/certificates.ts';
 import { baseUrlOf, fixture } from '../support/http/fixture.ts';
 

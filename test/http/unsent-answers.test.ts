@@ -6,7 +6,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { KMS } from '../../gen/dstack/kms/v1/kms_pb.ts';
 import type { Shares } from '../../src/http/caller/shares.ts';
 import { listenTcp } from '../../src/http/listen/tcp.ts';
-import { bindMethod } from '../../src/http/method.ts';
+import { bindMethod } from '../support/http/bindings.ts';
 import { baseUrlOf, get, handlerOf, post, raw, RawClient } from '../support/http/fixture.ts';
 
 const MIB = 1024 * 1024;

@@ -4,6 +4,8 @@ import { GUEST_METHODS, SOCKET_GROUPS } from '../handlers/socket-groups.ts';
 
 export type LimitedSocket = z.infer<typeof socketsList>[number];
 
+const EVIDENCE_STEP = 'name the group "challenge", or "insecure-evidence" for report data of its own';
+
 const methodOrGroup = z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS]);
 
 /** `[[sockets]]` of the agent: sockets of applications that serve some methods only. */

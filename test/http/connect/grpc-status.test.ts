@@ -9,7 +9,7 @@ import { ANONYMOUS } from '../../../src/http/access.ts';
 import { grpcMessage } from '../../../src/http/connect/refusals.ts';
 import type { RequestHandler } from '../../../src/http/connection.ts';
 import { listenUnix } from '../../../src/http/listen/unix.ts';
-import { bindStream } from '../../../src/http/method.ts';
+import { bindStream } from '../../support/http/bindings.ts';
 import { ServiceError } from '../../../src/lib/errors/service-error.ts';
 import { GET_KEY_PATH, handlerOf, KEY, post, raw, RawClient, socketPath } from '../../support/http/fixture.ts';
 

@@ -16,7 +16,8 @@ import { ANONYMOUS } from '../../../dist/src/http/access.js';
 import { callOf } from '../../../dist/src/http/call.js';
 import { listenTcp } from '../../../dist/src/http/listen/tcp.js';
 import { listenTls } from '../../../dist/src/http/listen/tls.js';
-import { bindMethod, procedureName } from '../../../dist/src/http/method.js';
+import { procedureName } from '../../../dist/src/http/method.js';
+import { bindMethod } from '../../support/http/bindings.ts';
 import { createRequestHandler } from '../../../dist/src/http/request-handler.js';
 import { dictatedError } from './dictated.ts';
 

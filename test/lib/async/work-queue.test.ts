@@ -81,7 +81,7 @@ test('work that throws all the same takes their turn from no others', () => {
   expect(work).toHaveBeenCalledTimes(1);
 });
 
-it('refuses work beyond its limit, and takes work again once there is room', async () => {
+test('refuses work beyond its limit, and takes work again once there is room', async () => {
   const queue = workQueue({ limit: 2 });
   const add = () => new Promise<void>((done) => queue('a', done));
   const [first, second] = [add(), add()];
@@ -90,7 +90,7 @@ it('refuses work beyond its limit, and takes work again once there is room', asy
   await expect(Promise.all([second, add()])).resolves.toHaveLength(2);
 });
 
-it.each([
+test.each([
   [3, 3],
   [Infinity, 17],
 ])('lets new connections go first for %d ticks, but not for ever', async (arrivals, acceptedBefore) => {

@@ -13,7 +13,8 @@ import type { AuditRecord } from '../../../src/http/audit-record.ts';
 import type { HandlerOptions } from '../../../src/http/handler-options.ts';
 import { healthRoute } from '../../../src/http/rest/health-route.ts';
 import type { Listener } from '../../../src/http/listen/listener.ts';
-import { bindMethod, procedureName } from '../../../src/http/method.ts';
+import { procedureName } from '../../../src/http/method.ts';
+import { bindMethod } from './bindings.ts';
 import type { MethodBinding } from '../../../src/http/method.ts';
 import { createRequestHandler } from '../../../src/http/request-handler.ts';
 

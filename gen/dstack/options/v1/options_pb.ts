@@ -275,7 +275,7 @@ export const GroupSchema: GenEnum<Group> = /*@__PURE__*/
   enumDesc(file_dstack_options_v1_options, 1);
 
 /**
- * V0Support is the status of a method on `/v0`, the API that dstack 0.6.0 kept for older clients.
+ * V0Support is the status of a method on `/v0`, the API that upstream dstack 0.6.0 kept for older clients.
  *
  * @generated from enum dstack.options.v1.V0Support
  */
@@ -310,7 +310,7 @@ export const V0Support = {
 } as const;
 
 /**
- * V0Support is the status of a method on `/v0`, the API that dstack 0.6.0 kept for older clients.
+ * V0Support is the status of a method on `/v0`, the API that upstream dstack 0.6.0 kept for older clients.
  *
  * @generated from enum dstack.options.v1.V0Support
  */
