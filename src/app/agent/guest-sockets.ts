@@ -38,8 +38,8 @@ import { workloadApiService } from '../../guest-agent/handlers/workload-api.ts';
 const APPLICATION_BODY = 10 * 1024 * 1024;
 /** Calls in flight on one socket. A process gets a quarter, which is more than can wait in the queue. */
 const APPLICATION_CALLS = 4096;
-/** Expensive calls that may wait, on all sockets together. */
-const MAX_QUEUED = 800;
+/** The expensive calls of all sockets. A cheap call waits for at most one tick of them. */
+const QUEUE = { limit: 800, perTick: 6 };
 
 export interface GuestSocketsInputs extends Transports {
   readonly config: AgentConfig;
@@ -57,7 +57,7 @@ export interface GuestSocketsInputs extends Transports {
  */
 export class GuestSockets {
   readonly #inputs: GuestSocketsInputs;
-  readonly #queue = workQueue({ limit: MAX_QUEUED, connections: acceptedConnections });
+  readonly #queue = workQueue({ ...QUEUE, connections: acceptedConnections });
   readonly #internal = new LateHandler();
   readonly #internalV0 = new LateHandler();
   readonly #limited: readonly { readonly socket: LimitedSocket; readonly handler: LateHandler }[];

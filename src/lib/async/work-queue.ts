@@ -16,6 +16,8 @@ const ACCEPTING_TICKS = 16;
 interface QueueOptions {
   /** Pieces that may wait. Without it, a budget of the callers must bound them. */
   readonly limit?: number;
+  /** Pieces that start in one tick. Those that take their steps together cost less, with warm CPU caches. */
+  readonly perTick?: number;
   /** The pause after each piece, as a multiple of the time it took. */
   readonly rest?: number;
   /** A piece that takes less than this causes no pause. */
@@ -27,11 +29,12 @@ interface QueueOptions {
 }
 
 /**
- * A queue for work that blocks the event loop. It starts one piece in each tick, and alternates between senders, so a burst
+ * A queue for work that blocks the event loop. It starts few pieces in each tick, and alternates between senders, so a burst
  * delays neither cheap calls nor other senders.
  */
 export function workQueue({
   limit = Infinity,
+  perTick = 1,
   rest = 0,
   ordinaryMs = 0,
   connections = () => 0,
@@ -45,12 +48,11 @@ export function workQueue({
     accepted = connections();
     if (isAccepting && skipped++ < ACCEPTING_TICKS) return void setImmediate(next);
     skipped = 0;
-    const work = lanes.take();
-    working = work !== undefined;
-    if (work === undefined) return;
+    working = lanes.size > 0;
+    if (!working) return;
     const from = now();
     try {
-      work();
+      for (let left = perTick; left > 0; left--) lanes.take()?.();
     } finally {
       // Also after work that throws all the same: the others still get their turn.
       if (rest === 0) setImmediate(next);

@@ -81,6 +81,13 @@ test('work that throws all the same takes their turn from no others', () => {
   expect(work).toHaveBeenCalledTimes(1);
 });
 
+test('starts as many pieces in a tick as it is told', async () => {
+  const [queue, begun] = [workQueue({ perTick: 2 }), [] as number[]];
+  for (const piece of [1, 2, 3]) queue('a', () => begun.push(piece));
+  expect(await new Promise((done) => setImmediate(() => done([...begun])))).toEqual([1, 2]);
+  await expect.poll(() => begun).toEqual([1, 2, 3]);
+});
+
 test('refuses work beyond its limit, and takes work again once there is room', async () => {
   const queue = workQueue({ limit: 2 });
   const add = () => new Promise<void>((done) => queue('a', done));
