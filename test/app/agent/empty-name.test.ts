@@ -50,7 +50,7 @@ it('logs no call that is refused because the empty name is not declared', async 
     createIfDeclared(['a'], async () => ['a']),
     { warn },
   );
-  await expect(await giveKey('GuestAgent.GetKey', '', 'key')).rejects.toMatchObject({ code: 'KEY_NOT_FOUND' });
+  await expect(giveKey('GuestAgent.GetKey', '', 'key')).rejects.toMatchObject({ code: 'KEY_NOT_FOUND' });
   expect(warn).not.toHaveBeenCalled();
 });
 
@@ -59,7 +59,7 @@ it('gives the key although the log fails', async () => {
     throw new Error('full');
   });
   const giveKey = loggingEmptyNames(async (_name, key) => key, { warn });
-  expect(giveKey('GuestAgent.GetKey', '', 'key')).toBe('key');
+  expect(await giveKey('GuestAgent.GetKey', '', 'key')).toBe('key');
   expect(await giveKey('DstackGuest.GetKey', '', 'key')).toBe('key');
   expect(warn).toHaveBeenCalledTimes(2);
 });

@@ -60,7 +60,9 @@ describe('one verdict', () => {
     for (const path of ['/prpc/Verify', '/prpc/Verifier.Verify?json', CONNECT])
       expect(await post(path, inSnakeCase)).toMatchObject({ status: 200, json: { accepted, summary } });
 
-    const definition = loadSync(join(import.meta.dirname, '../../../proto/dstack/verifier/v1/verifier.proto'));
+    const definition = loadSync('dstack/verifier/v1/verifier.proto', {
+      includeDirs: [join(import.meta.dirname, '../../../proto')],
+    });
     const { dstack } = loadPackageDefinition(definition) as unknown as {
       dstack: { verifier: { v1: { Verifier: ServiceClientConstructor } } };
     };

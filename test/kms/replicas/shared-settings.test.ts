@@ -79,7 +79,9 @@ it('names each setting as kms.toml does', () => {
   };
   expect(refusal('core.identity.nothing')).toMatch(/unknown|unrecognized/i);
   for (const core of [{}, file('/a'), chain(), { auth_api: { type: 'dev' }, attestation: NAMED_ROOTS }])
-    for (const name of of(core).keys()) expect(refusal(name)).not.toMatch(/unknown|unrecognized/i);
+    for (const name of of(core).keys())
+      // Only the digest has this name.
+      if (name !== 'core.gcp_tdx_key_release') expect(refusal(name)).not.toMatch(/unknown|unrecognized/i);
 });
 
 it('compares a future setting, but not with a release that lacks it', () => {

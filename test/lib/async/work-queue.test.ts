@@ -82,6 +82,7 @@ test('work that throws all the same takes their turn from no others', () => {
 });
 
 test('starts as many pieces in a tick as it is told', async () => {
+  vi.useRealTimers();
   const [queue, begun] = [workQueue({ perTick: 2 }), [] as number[]];
   for (const piece of [1, 2, 3]) queue('a', () => begun.push(piece));
   expect(await new Promise((done) => setImmediate(() => done([...begun])))).toEqual([1, 2]);
@@ -89,6 +90,7 @@ test('starts as many pieces in a tick as it is told', async () => {
 });
 
 test('refuses work beyond its limit, and takes work again once there is room', async () => {
+  vi.useRealTimers();
   const queue = workQueue({ limit: 2 });
   const add = () => new Promise<void>((done) => queue('a', done));
   const [first, second] = [add(), add()];
@@ -101,6 +103,7 @@ test.each([
   [3, 3],
   [Infinity, 17],
 ])('lets new connections go first for %d ticks, but not for ever', async (arrivals, acceptedBefore) => {
+  vi.useRealTimers();
   let accepted = 1;
   let accepting: NodeJS.Immediate | undefined;
   const accept = (): void => {
