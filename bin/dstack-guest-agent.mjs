@@ -1,4 +1,4 @@
 #!/usr/bin/env node
 import { start } from './start.mjs';
 
-await start('dstack-guest-agent');
+await start('dstack-guest-agent.js');

@@ -1,4 +1,4 @@
 #!/usr/bin/env node
 import { start } from './start.mjs';
 
-await start('dstack', process.argv[2] === 'verify' ? 'verify' : 'dstack');
+await start('dstack.js', process.argv[2] === 'verify' ? 'verify.js' : 'dstack.js');

@@ -9,7 +9,7 @@ const at = (path) => new URL(`../${path}`, import.meta.url);
  * @param bundle its name in dist/commands
  */
 export async function start(program, bundle = program) {
-  const entry = at(`dist/commands/${bundle}.js`);
+  const entry = at(`dist/commands/${bundle}`);
   const isClone = existsSync(at('scripts/setup.mjs'));
   if (existsSync(entry) && (!isClone || existsSync(at('dist/compiled')))) return import(entry.href);
   if (!isClone) {
@@ -23,5 +23,5 @@ export async function start(program, bundle = program) {
     await import('../scripts/install-native.mjs');
     await (await import('../scripts/setup/compile.mjs')).buildPageAndClient();
   }
-  return import(at(`src/bin/${program}.ts`).href);
+  return import(at(`src/bin/${program.replace(/js$/, 'ts')}`).href);
 }

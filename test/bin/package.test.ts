@@ -41,13 +41,13 @@ test('no stray file of the checkout is there', () => {
 test('no compiled file is there that no other one names', () => {
   // Without the lookbehind, the search would begin anew at each character of a long hex text.
   const names = [...texts.values()].flatMap((text) =>
-    [...text.matchAll(/(?<![\w.-])([\w.-]+\.js)['"]/g)].map(([, name]) => name),
+    [...text.matchAll(/(?<![\w.-])([\w.-]+\.[jt]s)['"]/g)].map(([, name]) => name),
   );
   const named = new Set(names);
   // A declaration is named by the module it describes. All generated files are exported.
+  const isNamed = (name: string): boolean => ['.js', '.ts'].some((end) => named.has(name.replace(/\.d\.ts$/, end)));
   const unnamed = compiled().filter(
-    ([path]) =>
-      !named.has(basename(path).replace(/\.d\.ts$/, '.js')) && !/\/dist\/gen\/|\/(sbom\.cdx|recipe)\.json$/.test(path),
+    ([path]) => !isNamed(basename(path)) && !/\/dist\/gen\/|\/(sbom\.cdx|recipe)\.json$/.test(path),
   );
   expect(unnamed.map(([path]) => path)).toEqual([]);
   expect(compiled().filter(([path]) => /\/(bench|fuzz|test)\//.test(path))).toEqual([]);
