@@ -21,7 +21,7 @@ export interface Comparisons {
 export const MAX_MIB = { agent: 135, KMS: 130 } as const;
 export const MAX_IDLE_MIB = 80;
 /** A call may cost this many times the CPU of one to a bare Connect server. */
-export const MAX_CONNECT_COST = 1.4;
+export const MAX_CONNECT_COST = 1.3;
 const GRPC_CALLS = 1_500;
 const HANDSHAKES = 160;
 

@@ -37,7 +37,7 @@ function exportsOf(checkout: Checkout, file: string): (readonly [string, Declara
     const node = statement.declaration?.declarations?.[0] ?? statement.declaration;
     if (node) return [[node.id.name, { node, text }]];
     if (!statement.source) return [];
-    const theirs = exportsOf(checkout, join(dirname(file), statement.source.value.replace(/js$/, 'd.ts')));
+    const theirs = exportsOf(checkout, join(dirname(file), statement.source.value.replace(/[jt]s$/, 'd.ts')));
     const named = ({ local, exported }: Untyped): unknown[] =>
       theirs.filter(([name]) => name === local.name).map(([, declaration]) => [exported.name, declaration]);
     return statement.specifiers?.flatMap(named) ?? theirs;
