@@ -284,7 +284,12 @@ it('backup needs holders, and a replica that makes one without problems', async 
   const { fleet, run, admin, at } = await soundFleet();
   await refuses(backUp(run()), 'names no holders in settings.core.backup');
   const { threshold, holders } = readBackup(BACKUP);
-  const withHolders = run({ config: { ...fleet.config, backup: { threshold, holders: [...holders] } } });
+  const withHolders = run({
+    config: {
+      ...fleet.config,
+      backup: { threshold, holders: holders.map(({ name, recipient }) => ({ name, recipient })) },
+    },
+  });
   await refuses(backUp(withHolders), 'not now');
   expect(readdirSync(at('backups'))).toEqual([]);
   admin['CreateBackup'] = { backup: BACKUP, problems: ['it lacks a root'] };
@@ -302,7 +307,7 @@ it('backup without holders still saves the audit logs, since no other command cl
 it('backup warns when the record of epochs was cut', async () => {
   const { fleet, run, admin } = await soundFleet();
   const { threshold, holders } = readBackup(BACKUP);
-  const backup = { threshold, holders: [...holders] };
+  const backup = { threshold, holders: holders.map(({ name, recipient }) => ({ name, recipient })) };
   const apps = Array.from({ length: 10_001 }, (_, app) => [app.toString(16).padStart(40, '0'), 1]);
   const state = { served: servedOf('A', Object.fromEntries(apps)).served.record, domain: '' };
   const cut = await sealBackup(
